@@ -220,7 +220,7 @@ fn runtime() -> [Arg; 13] {
             flag(
                 "cluster-cidr",
                 "CIDR",
-                "Ranges of all pods, for the built-in network; traffic to them is not masqueraded",
+                "Ranges of all pods, for the built-in network; only these are routed, and traffic to them is not masqueraded",
             ),
             parse::cidr,
         ),

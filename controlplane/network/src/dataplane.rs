@@ -85,6 +85,7 @@ struct Survey {
 impl Dataplane {
     /// Connects to the calling thread's network namespace.
     pub(crate) fn open(options: Options) -> Result<Dataplane, Error> {
+        let nodes = Nodes::new(&options);
         Ok(Dataplane {
             routing: Routing::open().context("open an rtnetlink socket")?,
             nftables: Nftables::open().context("open a netfilter socket")?,
@@ -92,7 +93,7 @@ impl Dataplane {
             options,
             objects: Objects::default(),
             node: None,
-            nodes: Nodes::default(),
+            nodes,
             own: None,
             service_ranges: Vec::new(),
             depth: Depth::Everything,
@@ -124,6 +125,13 @@ impl Dataplane {
     /// Takes an event of the watch of all Nodes.
     pub(crate) fn observe_nodes(&mut self, event: &Event) {
         if self.nodes.observe(event) {
+            self.require(Depth::Machine);
+        }
+    }
+
+    /// Takes an echo from an address that a peer announces.
+    pub(crate) fn hear(&mut self, address: IpAddr) {
+        if self.nodes.hear(address) {
             self.require(Depth::Machine);
         }
     }
@@ -290,6 +298,7 @@ impl Dataplane {
             mtu: self.settings.mtu,
             pod_cidrs: self.settings.pod_cidrs.clone(),
             host_routes: self.nodes.host_routes(self.options.host_routes, node),
+            ..Peer::default()
         };
 
         let is_served = |family: &Family| {
@@ -410,7 +419,7 @@ impl Dataplane {
         Ok(())
     }
 
-    /// Writes the routes to other nodes, and gives new pods the smallest MTU of them.
+    /// Writes the routes to other nodes, and gives new pods the MTU that this machine's links allow on them.
     fn sync_nodes(&mut self, node: &Arc<Node>, own: Peer) -> Result<(), Error> {
         let kernel = Kernel { routing: &self.routing, nftables: &self.nftables };
         for message in self.nodes.sync(&own, &|address| self.addresses.contains_key(&address), &kernel)? {

@@ -6,6 +6,7 @@
 //! - Changes that arrive during a sync go into the next one together.
 //! - When idle it wakes once a minute. The kernel notifies it of foreign changes to rules, addresses and the CNI configuration.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,6 +22,7 @@ use crate::cluster::Cluster;
 use crate::dataplane::{Dataplane, Depth, Warning};
 use crate::error::Error;
 use crate::host::{Changes, Monitor};
+use crate::nodes::confirm;
 use crate::nodes::echo::Echo;
 use crate::nodes::probe::{self, Finding};
 use crate::options::{Options, Switch};
@@ -64,6 +66,8 @@ enum Input {
     /// Of the watch of all Nodes.
     Nodes(Event),
     Probe(Finding),
+    /// An answer from an unconfirmed address.
+    Echo(IpAddr),
 }
 
 impl Network {
@@ -119,6 +123,7 @@ impl Network {
                     drop(sender.send(Input::Probe(finding)));
                 }
             };
+            let hear = |address| drop(sender.send(Input::Echo(address)));
             tokio::join!(
                 self.informers.run(),
                 self.keep(&sender, inputs, warnings),
@@ -126,6 +131,7 @@ impl Network {
                 self.annotate(),
                 echo.serve(&*self.clock),
                 probe::run(echo, &*self.clock, &report),
+                confirm::run(echo, &*self.clock, &hear),
             );
         }
     }
@@ -365,6 +371,7 @@ async fn sync(mut dataplane: Dataplane, inputs: Vec<Input>) -> (Dataplane, Resul
                 Input::Object(event) | Input::Slice(event, _) => dataplane.observe(event),
                 Input::Nodes(event) => dataplane.observe_nodes(event),
                 Input::Probe(finding) => dataplane.learn(finding),
+                Input::Echo(address) => dataplane.hear(*address),
             }
         }
         let result = dataplane.sync();

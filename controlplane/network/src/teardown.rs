@@ -11,6 +11,7 @@ use crate::host::{Changes, firewall};
 use crate::ip::Family;
 use crate::netlink::route::Routing;
 use crate::nftables::{Nftables, TableId};
+use crate::nodes::confirm::Confirmations;
 use crate::options::Paths;
 use crate::pods::{self, Allocations, conflist};
 use crate::{nodes, proxy};
@@ -29,6 +30,7 @@ pub fn teardown(paths: &Paths) -> Result<(), Error> {
     let kernel = if Changes::are_void(&paths.state_dir)? { Ok(()) } else { restore_kernel(paths) };
     files.and(kernel)?;
     Allocations::remove_files(&paths.state_dir)?;
+    Confirmations::remove_file(&paths.state_dir)?;
     Changes::remove_file(&paths.state_dir)?;
     // It stays if somebody has put other files there.
     drop(fs::remove_dir(&paths.state_dir));

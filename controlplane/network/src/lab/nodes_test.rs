@@ -290,6 +290,28 @@ fn a_node_without_annotations_gets_no_route_and_a_bad_one_an_event() {
 }
 
 #[test]
+fn the_annotations_of_a_node_affect_only_the_traffic_to_it() {
+    let Some(site) = Site::new() else { return };
+    let [n0, n1] = site.started([Place::Near, Place::Far]);
+    n1.lab.node.serve("[::]:8080", "host");
+    site.router.serve("[::]:8080", "outside");
+    // One announces the address of a machine outside the cluster, the other that of a peer.
+    for (number, address) in [(2, "192.0.2.1/32"), (3, "198.51.100.11/32")] {
+        drop(site.machine(number, Place::Near));
+        site.api.update("nodes", &format!("n{number}"), |node| {
+            node["metadata"]["annotations"] =
+                json!({ "network.keelson.dev/addresses": address, "network.keelson.dev/mtu": "576", HOST_ROUTES: "off" });
+        });
+    }
+    n0.await_peers(3);
+    let client = n0.pod("client");
+    assert!(client.enter(|| ip("link show eth0")).contains("mtu 1350 "));
+    assert!(n0.ip("route show 10.244.2.0/24").contains("mtu 526"));
+    assert_eq!(client.ask("192.0.2.1:8080"), "outside 192.0.2.10");
+    assert_eq!(client.ask("198.51.100.11:8080"), "host 10.244.0.1");
+}
+
+#[test]
 fn an_address_that_the_machine_lacks_is_reported_only_after_a_period() {
     let Some(mut lab) = Lab::started() else { return };
     let mut peer = objects::node(&["10.244.1.0/24"], &["192.0.2.11"]);

@@ -136,6 +136,9 @@ impl Site {
             std::array::from_fn(|number| self.machine(number as u8, places[number]));
         machines.iter_mut().for_each(|machine| self.start(machine));
         machines.iter().for_each(|machine| machine.await_peers(N - 1));
+        let has_confirmed =
+            |machine: &Machine| machine.agent().1.echo.topology.borrow().unconfirmed.is_empty();
+        until("the confirmation of all addresses", || machines.iter().all(has_confirmed));
         machines
     }
 

@@ -1,6 +1,7 @@
 //! The echo between nodes: a datagram asks, and the answer names the revision of EndpointSlices that the node's rules have reached.
 //!
-//! It serves the probes of paths and the wait before a pod's SIGTERM. Going through the API would cost a write per node and pod.
+//! It serves the probes of paths, the confirmation of addresses and the wait before a pod's SIGTERM.
+//! Going through the API would cost a write per node and pod.
 //!
 //! | bytes | content |
 //! |---|---|
@@ -10,7 +11,7 @@
 //! # Invariants
 //! - Only the addresses of peers are heard. An answer is no longer than its question and gets no answer.
 //! - A peer is answered only once the routes to it are written.
-//! - A forged answer can shorten a wait or let a probe pass, and no more.
+//! - A forged answer can shorten a wait, let a probe pass or confirm an address, and no more.
 //! - A node without peers has no socket.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -89,13 +90,13 @@ impl Echo {
         loop {
             let topology = Arc::clone(&topologies.borrow_and_update());
             let own = topology.own.filter(|_| !topology.contacts.is_empty());
-            let own = own.into_iter().flat_map(|(node, pods)| std::iter::once(node).chain(pods));
+            let own =
+                own.into_iter().flat_map(|(_, pods)| topology.own_addresses.iter().copied().chain(pods));
             let (sockets, is_complete) = self.listen(own.collect());
-            let addresses = topology
-                .contacts
-                .iter()
-                .map(|peer| [Some(peer.address), peer.pods.map(|(address, _)| address)]);
-            let peers: BTreeSet<IpAddr> = addresses.flatten().flatten().collect();
+            let in_pod_ranges =
+                topology.contacts.iter().filter_map(|peer| peer.pods).map(|(address, _)| address);
+            let peers: BTreeSet<IpAddr> =
+                topology.peer_addresses.iter().copied().chain(in_pod_ranges).collect();
             let received = future::join_all(sockets.iter().map(|socket| self.receive(socket, &peers, clock)));
             tokio::select! {
                 _ = topologies.changed() => {}

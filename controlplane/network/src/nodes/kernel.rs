@@ -93,7 +93,7 @@ impl Kernel<'_> {
             }
         };
         // Each route has the MTU of its own path.
-        let mtu = paths.iter().filter(|path| path.mode == Mode::Vxlan).map(|path| path.mtu).max();
+        let mtu = paths.iter().filter(|path| path.mode == Mode::Vxlan).map(|path| path.own_mtu).max();
         if let Some(mtu) = mtu.filter(|mtu| *mtu != link.mtu) {
             routing.set_mtu(link.index, mtu).context(format!("set the MTU of {TUNNEL} to {mtu}"))?;
         }

@@ -9,6 +9,7 @@
 //!
 //! Source: the backends `host-gw` and `vxlan` of flannel, for the tunnel's port, identifier and entries.
 
+pub(crate) mod confirm;
 pub(crate) mod echo;
 mod kernel;
 mod peer;
@@ -20,6 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use confirm::Confirmations;
 use ipnet::IpNet;
 use keelson_client::Event;
 use keelson_client::views::{Node, Object};
@@ -30,7 +32,7 @@ use probe::Finding;
 
 use crate::error::{Context, Error};
 use crate::ip::{Family, parse_ranges};
-use crate::options::Switch;
+use crate::options::{Options, Switch};
 
 /// The table of the traffic between nodes.
 pub(crate) const TABLE: &str = "keelson-nodes";
@@ -49,6 +51,12 @@ pub(crate) struct Topology {
     pub(crate) contacts: Vec<Contact>,
     /// The addresses and pod ranges of all Nodes, peers or not; disjoint and in order.
     members: Vec<IpNet>,
+    /// This node's address in each family.
+    own_addresses: Vec<IpAddr>,
+    /// All that the peers announce.
+    peer_addresses: Vec<IpAddr>,
+    /// Those that await their confirmation, in order.
+    pub(crate) unconfirmed: Vec<IpAddr>,
 }
 
 /// A peer that this node exchanges echoes with.
@@ -72,6 +80,8 @@ impl Topology {
 #[derive(Default)]
 pub(crate) struct Nodes {
     all: BTreeMap<Arc<str>, Facts>,
+    cluster_cidrs: Vec<IpNet>,
+    confirmations: Confirmations,
     is_listed: bool,
     /// A probe has found that the link drops the addresses of pods. The own Node keeps this across restarts.
     have_host_routes_failed: bool,
@@ -80,7 +90,7 @@ pub(crate) struct Nodes {
     /// A period has ended since the machine last had its Node's address.
     is_address_overdue: bool,
     topology: Arc<Topology>,
-    /// The smallest MTU of a path.
+    /// The smallest MTU that this machine's links allow on a path.
     mtu: Option<u32>,
     /// The numbers of host routes and of routes through the tunnel.
     counts: [usize; 2],
@@ -95,9 +105,20 @@ pub(crate) struct Nodes {
 struct Facts {
     peer: Option<Peer>,
     ranges: Vec<IpNet>,
+    is_ready: bool,
 }
 
 impl Nodes {
+    pub(crate) fn new(options: &Options) -> Nodes {
+        let confirmations = Confirmations::load(&options.paths.state_dir);
+        Nodes { cluster_cidrs: options.cluster_cidrs.clone(), confirmations, ..Nodes::default() }
+    }
+
+    /// Takes an echo from an unconfirmed address; true if a sync is needed.
+    pub(crate) fn hear(&mut self, address: IpAddr) -> bool {
+        self.confirmations.hear(address)
+    }
+
     /// Takes an event of the watch of all Nodes; true if a sync is needed.
     pub(crate) fn observe(&mut self, event: &Event) -> bool {
         match event {
@@ -105,7 +126,7 @@ impl Nodes {
                 let addresses =
                     node.status.addresses.iter().filter_map(|own| own.address.parse::<IpAddr>().ok());
                 let ranges = addresses.map(IpNet::from).chain(parse_ranges(&node.spec.pod_cidrs)).collect();
-                let facts = Facts { peer: Peer::of(node), ranges };
+                let facts = Facts { peer: Peer::of(node), ranges, is_ready: node.is_ready() };
                 let is_new = self.all.get(&node.metadata.name) != Some(&facts);
                 self.all.insert(Arc::clone(&node.metadata.name), facts);
                 is_new
@@ -138,7 +159,7 @@ impl Nodes {
         &self.topology
     }
 
-    /// The smallest MTU of a path to another node.
+    /// The MTU for new pods. A peer's smaller one is only in the route to that peer.
     pub(crate) fn mtu(&self) -> Option<u32> {
         self.mtu
     }
@@ -216,13 +237,15 @@ impl Nodes {
         // A machine that was renamed or has inherited an address finds that address in a Node that is not its own.
         let is_other =
             |peer: &&Peer| peer.name != own.name && !peer.addresses.iter().any(|its| is_local(its.addr()));
-        let peers: Vec<Peer> =
+        let mut peers: Vec<Peer> =
             self.all.values().filter_map(|facts| facts.peer.as_ref()).filter(is_other).cloned().collect();
+        self.confirmations.review(&mut peers, |name| self.all[name].is_ready);
         let links = kernel.routing.links().context("list links")?;
-        let plan = plan::plan(own, &peers, &|address| kernel.routing.uplink(address, &links));
+        let plan =
+            plan::plan(own, &peers, &self.cluster_cidrs, &|address| kernel.routing.uplink(address, &links));
         let refused = kernel.apply(own, &plan.paths, self.tunnel_failures.is_empty())?;
 
-        self.mtu = plan.paths.iter().map(|path| path.mtu).min();
+        self.mtu = plan.paths.iter().map(|path| path.own_mtu).min();
         let count = |mode| plan.paths.iter().filter(|path| path.mode == mode).count();
         let counts @ [host_routes, vxlan] = [Mode::HostRoute, Mode::Vxlan].map(count);
         if std::mem::replace(&mut self.counts, counts) != counts {
@@ -268,6 +291,9 @@ impl Nodes {
         Topology {
             own: own.underlay().map(|address| (address, own.pod_cidrs.first().map(IpNet::network))),
             contacts,
+            own_addresses: own.addresses.iter().map(IpNet::addr).collect(),
+            peer_addresses: peers.iter().flat_map(|peer| &peer.addresses).map(IpNet::addr).collect(),
+            unconfirmed: self.confirmations.asked(),
             members: IpNet::aggregate(
                 &self.all.values().flat_map(|facts| facts.ranges.iter().copied()).collect(),
             ),

@@ -2,12 +2,13 @@
 //!
 //! # Invariants
 //! - A Node without them is no peer: nothing is routed to it and nobody waits for it. Simulated nodes have made-up addresses.
-//! - Pod ranges come from the Node's spec, which its agent cannot change.
+//! - Pod ranges come from the Node's spec, which NodeRestriction keeps its agent from writing. All else is its own word.
 
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
 
 use ipnet::IpNet;
+use keelson_client::Timestamp;
 use keelson_client::views::Node;
 use serde_json::{Map, Value};
 use sha2::{Digest, Sha256};
@@ -29,8 +30,12 @@ const MTU_MIN: u32 = 576;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Peer {
     pub(crate) name: Arc<str>,
+    /// The creation of its Node.
+    pub(crate) created: Option<Timestamp>,
     /// Its InternalIPs with the lengths of their subnets, IPv4 first. The first carries the tunnel.
     pub(crate) addresses: Vec<IpNet>,
+    /// Those of them that are known to be its own.
+    pub(crate) confirmed: Vec<IpAddr>,
     /// That of the link with its first address.
     pub(crate) mtu: u32,
     /// Empty without the built-in pod network.
@@ -73,7 +78,14 @@ impl Peer {
         let host_routes = HostRoutes::of(node);
         Some(Peer {
             name: Arc::clone(&node.metadata.name),
-            addresses: annotations.get(ADDRESSES)?.split(',').map(subnet).collect::<Option<_>>()?,
+            created: node.metadata.creation_timestamp,
+            confirmed: Vec::new(),
+            addresses: annotations
+                .get(ADDRESSES)?
+                .split(',')
+                .take(Family::ALL.len())
+                .map(subnet)
+                .collect::<Option<_>>()?,
             mtu: annotations.get(MTU)?.parse().ok().filter(|mtu| *mtu >= MTU_MIN)?,
             pod_cidrs: host_routes.map_or(Vec::new(), |_| parse_ranges(&node.spec.pod_cidrs)),
             host_routes: host_routes.unwrap_or_default(),

@@ -3,6 +3,7 @@
 //! # Invariants
 //! - Two nodes choose the same mode for each other, or a strict reverse path filter would drop one direction.
 //! - A peer that cannot be routed to is a problem of its own, and costs no other its path.
+//! - The routed ranges are disjoint, and inside the cluster's if those are known. Of two that overlap, the older Node keeps its own.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -32,6 +33,8 @@ pub(super) struct Path<'a> {
     /// The link towards that address.
     link: u32,
     pub(super) mtu: u32,
+    /// The MTU that this machine's own link allows, whatever the peer says of its link.
+    pub(super) own_mtu: u32,
 }
 
 #[derive(Debug, Default)]
@@ -41,39 +44,66 @@ pub(super) struct Plan<'a> {
     pub(super) problems: Vec<String>,
 }
 
+/// Disjoint ranges with their peers, by their first addresses.
+#[derive(Default)]
+struct Owners<'a>(BTreeMap<IpAddr, (IpNet, &'a Peer)>);
+
+impl Owners<'_> {
+    fn overlapping(&self, range: IpNet) -> Option<(IpNet, &str)> {
+        let (_, (last, owner)) = self.0.range(..=range.broadcast()).next_back()?;
+        (last.contains(&range) || range.contains(last)).then_some((*last, &owner.name))
+    }
+}
+
 /// `uplink` gives the machine's way to an address.
-pub(super) fn plan<'a>(own: &Peer, peers: &'a [Peer], uplink: &dyn Fn(IpAddr) -> Option<Uplink>) -> Plan<'a> {
-    let (mut plan, mut owners) = (Plan::default(), BTreeMap::new());
-    for peer in peers {
+pub(super) fn plan<'a>(
+    own: &Peer,
+    peers: &'a [Peer],
+    cluster_cidrs: &[IpNet],
+    uplink: &dyn Fn(IpAddr) -> Option<Uplink>,
+) -> Plan<'a> {
+    let problem = |peer: &Peer, range, why| format!("{range} of the node {} has no route: {why}", peer.name);
+    let mut plan = Plan::default();
+    let mut owners = Owners::default();
+    let mut by_age: Vec<&Peer> = peers.iter().collect();
+    by_age.sort_by_key(|peer| peer.created);
+    for peer in by_age {
         for &range in
             peer.pod_cidrs.iter().filter(|range| own.pod_address(Family::of(range.addr())).is_some())
         {
-            let found = match owners.get(&range) {
-                Some(owner) => {
-                    Err(format!("the node {owner} has that range too; delete one of the two Nodes"))
-                }
-                None => path(own, peer, range, uplink),
-            };
-            match found {
-                Ok(path) => {
-                    owners.insert(range, &peer.name);
-                    plan.paths.push(path);
-                }
-                Err(why) => {
-                    plan.problems.push(format!("{range} of the node {} has no route: {why}", peer.name))
-                }
+            match check_range(own, peer, range, cluster_cidrs, &owners) {
+                Ok(()) => drop(owners.0.insert(range.network(), (range, peer))),
+                Err(why) => plan.problems.push(problem(peer, range, why)),
             }
+        }
+    }
+    for &(range, peer) in owners.0.values() {
+        let mut addresses = peer.addresses.iter().map(IpNet::addr);
+        let is_of_pod = |address: &IpAddr| {
+            owners.overlapping((*address).into()).is_some()
+                || own.pod_cidrs.iter().any(|ours| ours.contains(address))
+        };
+        let found = match addresses.find(is_of_pod) {
+            Some(address) => {
+                Err(format!("its address {address} lies in a range of pods; check its --node-ip"))
+            }
+            None => path(own, peer, range, uplink),
+        };
+        match found {
+            Ok(path) => plan.paths.push(path),
+            Err(why) => plan.problems.push(problem(peer, range, why)),
         }
     }
     plan
 }
 
-fn path<'a>(
+fn check_range(
     own: &Peer,
-    peer: &'a Peer,
+    peer: &Peer,
     range: IpNet,
-    uplink: &dyn Fn(IpAddr) -> Option<Uplink>,
-) -> Result<Path<'a>, String> {
+    cluster_cidrs: &[IpNet],
+    owners: &Owners<'_>,
+) -> Result<(), String> {
     if let Some(ours) = own.pod_cidrs.iter().find(|ours| ours.contains(&range) || range.contains(*ours)) {
         return Err(format!("it overlaps this node's {ours}; delete one of the two Nodes"));
     }
@@ -83,6 +113,26 @@ fn path<'a>(
             "it contains the node address {address}; the cluster CIDR must lie outside the nodes' network"
         ));
     }
+    let mut of_cluster = Family::of(range.addr()).ranges(cluster_cidrs).peekable();
+    if of_cluster.peek().is_some() && !of_cluster.any(|all| all.contains(&range)) {
+        return Err(
+            "it lies outside --cluster-cidr; delete that Node, or add the range to the flag".to_owned()
+        );
+    }
+    match owners.overlapping(range) {
+        Some((theirs, owner)) => {
+            Err(format!("it overlaps {theirs} of the node {owner}; delete one of the two Nodes"))
+        }
+        None => Ok(()),
+    }
+}
+
+fn path<'a>(
+    own: &Peer,
+    peer: &'a Peer,
+    range: IpNet,
+    uplink: &dyn Fn(IpAddr) -> Option<Uplink>,
+) -> Result<Path<'a>, String> {
     if own.addresses.is_empty() {
         return Err("this machine does not have the InternalIP of its Node; check --node-ip".to_owned());
     }
@@ -106,7 +156,8 @@ fn path<'a>(
         uplink(remote).ok_or_else(|| format!("this machine has no route to {remote}"))?;
     // The outer IP header, UDP, VXLAN and the inner Ethernet header.
     let overhead = if mode == Mode::Vxlan { Family::of(remote).choose(50, 70) } else { 0 };
-    Ok(Path { peer, range, mode, remote, link, mtu: mtu.min(peer.mtu).saturating_sub(overhead) })
+    let own_mtu = mtu.saturating_sub(overhead);
+    Ok(Path { peer, range, mode, remote, link, mtu: own_mtu.min(peer.mtu.saturating_sub(overhead)), own_mtu })
 }
 
 impl Path<'_> {
@@ -150,7 +201,7 @@ impl Path<'_> {
     }
 
     fn node_address(&self) -> Option<IpNet> {
-        self.peer.subnet(Family::of(self.range.addr())).map(|subnet| subnet.addr().into())
+        Family::of(self.range.addr()).first(&self.peer.confirmed).map(IpNet::from)
     }
 }
 
@@ -168,13 +219,15 @@ mod tests {
             pod_cidrs: ranges(words[2]),
             mtu: words[3].parse().unwrap(),
             host_routes: if words.len() == 4 { HostRoutes::On } else { HostRoutes::Off },
+            ..Peer::default()
         }
     }
 
     fn shown(own: &Peer, peers: &[Peer]) -> Vec<String> {
         let is_routed = |address: IpAddr| !address.to_string().starts_with("203.");
-        let plan =
-            plan(own, peers, &|address| is_routed(address).then_some(Uplink { link: 2, mtu: own.mtu }));
+        let plan = plan(own, peers, &["10.244.0.0/16".parse().unwrap()], &|address| {
+            is_routed(address).then_some(Uplink { link: 2, mtu: own.mtu })
+        });
         plan.paths.iter().map(|path| format!("{:?} {}", path.mode, path.mtu)).chain(plan.problems).collect()
     }
 
@@ -204,7 +257,10 @@ mod tests {
     fn a_peer_without_a_path_is_named_and_costs_no_other_its_own() {
         let good = peer("b 192.0.2.2/24 10.244.1.0/24 1500");
         for (bad, reason) in [
-            ("c 192.0.2.3/24 10.244.1.0/24 1500", "the node b has that range too"),
+            ("c 192.0.2.3/24 10.244.1.0/24 1500", "it overlaps 10.244.1.0/24 of the node b"),
+            ("c 192.0.2.3/24 10.244.1.128/25 1500", "it overlaps 10.244.1.0/24 of the node b"),
+            ("c 192.0.2.3/24 10.96.0.0/24 1500", "it lies outside --cluster-cidr"),
+            ("c 10.244.1.3/24 10.244.2.0/24 1500", "its address 10.244.1.3 lies in a range of pods"),
             ("c 192.0.2.3/24 10.244.0.0/16 1500", "it overlaps this node's 10.244.0.0/24"),
             ("c 192.0.2.3/24 192.0.2.0/25 1500", "it contains the node address 192.0.2.1"),
             ("c 2001:db8::3/64 10.244.2.0/24 1500", "VXLAN needs an IPv4 address on both nodes"),
@@ -216,5 +272,17 @@ mod tests {
                 "{shown:?}"
             );
         }
+    }
+
+    #[test]
+    fn of_overlapping_ranges_the_older_nodes_is_routed() {
+        let made =
+            |text, at| Peer { created: Some(keelson_client::Timestamp::from_seconds(at)), ..peer(text) };
+        let peers =
+            [made("b 192.0.2.2/24 10.244.2.0/23 576", 2), made("c 192.0.2.3/24 10.244.3.0/24 1500", 1)];
+        let shown = shown(&peer("a 192.0.2.1/24 10.244.0.0/24 1500"), &peers);
+        assert!(
+            matches!(&shown[..], [path, problem] if path == "HostRoute 1500" && problem.starts_with("10.244.2.0/23"))
+        );
     }
 }
