@@ -50,6 +50,11 @@ var requests = [][3]string{
 	{"by-no-signing", "ca-no-signing", ecKey + names + notCA},
 	{"by-constrained", "ca-constrained", ecKey + names},
 	{"by-self-signed", "self-signed", ecKey + names + notCA},
+	{"ca-short-lived", "", ecKey + " -days 2"},
+	{"by-short-lived", "ca-short-lived", ecKey + names + notCA},
+	{"by-server-root", "self-signed-server", ecKey + names + notCA},
+	{"by-client-root", "self-signed-client", ecKey + names + notCA},
+	{"by-any-root", "self-signed-any", ecKey + names + notCA},
 }
 
 // Roots, then the presented chain.
@@ -75,6 +80,11 @@ var cases = [][2]string{
 	{"issued", "by-leaf"},
 	{"ca-no-signing", "by-no-signing"},
 	{"ca-constrained", "by-constrained"},
+	{"ca-short-lived", "by-short-lived"},
+	{"ca-short-lived ca", "issued"},
+	{"self-signed-server", "by-server-root"},
+	{"self-signed-client", "by-client-root"},
+	{"self-signed-any", "by-any-root"},
 	{"ca", "version-1"},
 	{"self-signed", "version-1"},
 	{"version-1", "by-version-1"},
@@ -146,6 +156,7 @@ func main() {
 		{"", now}, {"a.example", now}, {"x.w.example", now}, {"127.0.0.1", now},
 		{"b.example", now}, {"127.0.0.2", now}, {"self-signed-no-names", now},
 		{"", now - 2*day}, {"", now + 30*day}, {"a.example", now - 2*day}, {"a.example", now + 30*day},
+		{"", now + 5*day}, {"a.example", now + 5*day},
 	}
 	pool := func(names []string) *x509.CertPool {
 		pool := x509.NewCertPool()

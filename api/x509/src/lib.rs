@@ -13,5 +13,5 @@ mod pool;
 mod verifier;
 
 pub use leaf::certified_key;
-pub use pool::CertPool;
+pub use pool::{CLUSTER_CA_NAME, CertPool};
 pub use verifier::{AnyServer, Verifier};

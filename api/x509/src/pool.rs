@@ -3,10 +3,13 @@
 //! # Invariants
 //! - A certificate that is itself in the pool needs no issuer. Its dates and extended key usage are checked all the same.
 //! - Only a CA's certificate vouches for others, so listing a client does not let it issue identities.
+//! - A CA vouches only within its own dates and extended key usage, which webpki does not look at.
+//! - A certificate of a generated cluster CA names one user.
 //!
 //! Source: Go, `crypto/x509` (`CertPool`, `Verify`, `CheckSignatureFrom`).
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm, TrustAnchor, UnixTime};
 use rustls::{CertificateError, DistinguishedName, Error, ExtendedKeyPurpose, OtherError};
@@ -21,12 +24,25 @@ use crate::leaf::Leaf;
 /// `anyExtendedKeyUsage`, 2.5.29.37.0.
 const ANY_USAGE: KeyPurposeId<'static> = KeyPurposeId::new(&[0x55, 0x1d, 0x25, 0x00]);
 
+/// The common name of a generated cluster CA.
+pub const CLUSTER_CA_NAME: &str = "keelson";
+
 /// Trusted certificates.
 #[derive(Clone, Debug, Default)]
 pub struct CertPool {
     certificates: Vec<CertificateDer<'static>>,
     subjects: Vec<DistinguishedName>,
-    issuers: Vec<TrustAnchor<'static>>,
+    issuers: Vec<Issuer>,
+}
+
+/// A certificate of the pool that may sign others.
+#[derive(Clone, Debug)]
+struct Issuer {
+    anchor: TrustAnchor<'static>,
+    not_before: UnixTime,
+    not_after: UnixTime,
+    for_servers: bool,
+    for_clients: bool,
 }
 
 impl CertPool {
@@ -44,9 +60,7 @@ impl CertPool {
     pub fn add(&mut self, certificate: CertificateDer<'static>) -> Result<(), Error> {
         let anchor = webpki::anchor_from_trusted_cert(&certificate).map_err(refusal)?.to_owned();
         self.subjects.push(DistinguishedName::in_sequence(&anchor.subject));
-        if may_issue(&certificate) {
-            self.issuers.push(anchor);
-        }
+        self.issuers.extend(Issuer::of(&certificate, anchor));
         self.certificates.push(certificate);
         Ok(())
     }
@@ -82,17 +96,74 @@ impl CertPool {
         let algorithms: Vec<_> = algorithms.iter().map(|algorithm| leaf.algorithm(*algorithm)).collect();
         let algorithms: Vec<&dyn SignatureVerificationAlgorithm> =
             algorithms.iter().map(|algorithm| algorithm as _).collect();
-        let path =
-            parsed.verify_for_usage(&algorithms, &self.issuers, intermediates, now, Usage(usage), None, None);
-        path.map(drop).map_err(refusal)
+        if names_several_users(certificate) {
+            return Err(CertificateError::Revoked.into());
+        }
+        let verify_by = |anchors: &[TrustAnchor<'_>]| {
+            let path =
+                parsed.verify_for_usage(&algorithms, anchors, intermediates, now, Usage(usage), None, None);
+            path.map(drop).map_err(refusal)
+        };
+        let fit = self.issuers.iter().filter(|issuer| issuer.fault(usage, now).is_none());
+        verify_by(&fit.map(Issuer::anchor).collect::<Vec<_>>()).map_err(|error| {
+            // The fault of the chain's own CA says more than "unknown issuer".
+            let fault =
+                |issuer: &Issuer| issuer.fault(usage, now).filter(|_| verify_by(&[issuer.anchor()]).is_ok());
+            self.issuers.iter().find_map(fault).map_or(error, Error::from)
+        })
     }
 }
 
-/// Whether a certificate may sign others. Version 1 has no means to say that it may not.
-fn may_issue(certificate: &[u8]) -> bool {
-    let Ok((_, parsed)) = X509Certificate::from_der(certificate) else { return false };
-    let signs = parsed.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()));
-    parsed.version() == X509Version::V1 || parsed.is_ca() && signs
+impl Issuer {
+    /// None if the certificate may not sign others. Version 1 has no means to say that it may not.
+    fn of(certificate: &[u8], anchor: TrustAnchor<'static>) -> Option<Issuer> {
+        let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
+        let signs =
+            parsed.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()));
+        let usages =
+            parsed.extended_key_usage().ok()?.map(|usages| usages.value).filter(|usages| !usages.any);
+        let time =
+            |seconds: i64| UnixTime::since_unix_epoch(Duration::from_secs(seconds.try_into().unwrap_or(0)));
+        (parsed.version() == X509Version::V1 || parsed.is_ca() && signs).then(|| Issuer {
+            anchor,
+            not_before: time(parsed.validity().not_before.timestamp()),
+            not_after: time(parsed.validity().not_after.timestamp()),
+            for_servers: usages.is_none_or(|usages| usages.server_auth),
+            for_clients: usages.is_none_or(|usages| usages.client_auth),
+        })
+    }
+
+    /// The anchor, without a copy of its bytes.
+    fn anchor(&self) -> TrustAnchor<'_> {
+        TrustAnchor {
+            subject: self.anchor.subject.as_ref().into(),
+            subject_public_key_info: self.anchor.subject_public_key_info.as_ref().into(),
+            name_constraints: self.anchor.name_constraints.as_deref().map(Into::into),
+        }
+    }
+
+    /// The reason why it does not vouch for a usage at a time.
+    fn fault(&self, usage: KeyUsage, time: UnixTime) -> Option<CertificateError> {
+        let Issuer { not_before, not_after, .. } = *self;
+        let is_server = usage.oid_values().eq(KeyUsage::SERVER_AUTH_REPR.iter().copied());
+        let has_usage = if is_server { self.for_servers } else { self.for_clients };
+        if time < not_before {
+            Some(CertificateError::NotValidYetContext { time, not_before })
+        } else if time > not_after {
+            Some(CertificateError::ExpiredContext { time, not_after })
+        } else {
+            (!has_usage).then_some(CertificateError::InvalidPurpose)
+        }
+    }
+}
+
+/// Whether a generated cluster CA has signed several common names, of which its approver checks only one. Other CAs have their
+/// reasons for several, such as a directory's `CN=Users`.
+fn names_several_users(certificate: &[u8]) -> bool {
+    X509Certificate::from_der(certificate).is_ok_and(|(_, parsed)| {
+        parsed.subject().iter_common_name().count() > 1
+            && parsed.issuer().iter_common_name().any(|name| name.as_slice() == CLUSTER_CA_NAME.as_bytes())
+    })
 }
 
 /// The required extended key usage. A certificate that lists none, or `anyExtendedKeyUsage`, has all.
