@@ -112,6 +112,8 @@ fn settings(config: &EffectiveConfig, tls: &Tls, role: TlsRole, folder: &str, ur
             .auto
             .then(|| auto(&config.member.data_dir, folder, urls, security.self_signed_validity_years)),
         skip_client_san_verification: tls.skip_san_verification,
+        // An operator may have the embedded store trust the cluster's CA, which signs for every worker.
+        refused_organization: config.api_server.is_some().then_some("system:nodes"),
         ..TlsSettings::default()
     }
 }

@@ -51,7 +51,11 @@ impl Authority {
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         set_validity(&mut params, -DAY_S, 365 * DAY_S);
-        let issuer = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
+        let issuer = CertifiedIssuer::self_signed(
+            params,
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+        )
+        .unwrap();
         Authority { issuer }
     }
 
@@ -110,7 +114,7 @@ impl Authority {
                 Err(_) => SanType::DnsName((*host).try_into().unwrap()),
             });
         }
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         // Distinct serials without randomness: the public key differs per leaf.
         let raw = key.public_key_raw();
         let serial = SerialNumber::from_slice(&raw[raw.len() - 12..]);

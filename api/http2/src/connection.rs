@@ -35,6 +35,8 @@ pub struct Connection<T, S: Service<Request<RequestBody>>, B> {
     partial: Vec<u8>,
     reads: u64,
     is_flushed: bool,
+    /// The socket's shutdown has begun, so nothing can be answered any more.
+    is_closing: bool,
 }
 
 impl<T, S, B> Connection<T, S, B>
@@ -45,7 +47,7 @@ where
 {
     /// `socket` stands before the client's preface.
     pub fn new(socket: T, session: Session<S, B>) -> Self {
-        Connection { socket, session, partial: Vec::new(), reads: 0, is_flushed: true }
+        Connection { socket, session, partial: Vec::new(), reads: 0, is_flushed: true, is_closing: false }
     }
 
     /// The session. Frames that it is told to send leave with the next [`Connection::poll`].
@@ -63,6 +65,9 @@ where
     /// # Errors
     /// Those of the socket, and `InvalidData` with a [`crate::ProtocolError`].
     pub fn poll(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if self.is_closing {
+            return Pin::new(&mut self.socket).poll_shutdown(context);
+        }
         self.session.rise();
         let is_reading = self.session.wants_input();
         if is_reading {
@@ -79,6 +84,7 @@ where
         self.session.advance();
         let is_sent = self.poll_send(context)?.is_ready();
         if is_sent && self.session.is_finished() {
+            self.is_closing = true;
             return Pin::new(&mut self.socket).poll_shutdown(context);
         }
         if self.session.has_backlog() || (!is_reading && self.session.wants_input()) {

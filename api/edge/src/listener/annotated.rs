@@ -8,6 +8,7 @@ use hyper::body::Incoming;
 use hyper_util::service::{TowerToHyperService, TowerToHyperServiceFuture};
 
 use super::connection::ConnectionInfo;
+use super::hangup::Hangup;
 use super::supervisor::Supervisor;
 
 /// A service whose requests carry the metadata of their connection.
@@ -15,12 +16,16 @@ pub(crate) struct Annotated<S> {
     pub(super) service: S,
     pub(super) info: Arc<ConnectionInfo>,
     pub(super) supervisor: Option<Arc<dyn Supervisor>>,
+    pub(super) hangup: Option<Arc<Hangup>>,
 }
 
 impl<S> Annotated<S> {
     fn annotate(&self, extensions: &mut Extensions) {
         if let Some(identity) = &self.info.identity {
             extensions.insert(Arc::clone(identity));
+        }
+        if let Some(hangup) = &self.hangup {
+            extensions.insert(Arc::clone(hangup));
         }
         extensions.insert(Arc::clone(&self.info));
         if let Some(supervisor) = &self.supervisor {
@@ -30,8 +35,8 @@ impl<S> Annotated<S> {
 
     /// The same as hyper calls it. A request is annotated when it is read, not when its task begins.
     pub(super) fn into_hyper(self) -> Annotated<TowerToHyperService<S>> {
-        let Annotated { service, info, supervisor } = self;
-        Annotated { service: TowerToHyperService::new(service), info, supervisor }
+        let Annotated { service, info, supervisor, hangup } = self;
+        Annotated { service: TowerToHyperService::new(service), info, supervisor, hangup }
     }
 }
 

@@ -25,6 +25,7 @@ use super::advice;
 use super::annotated::Annotated;
 use super::gather::{Gathered, Sending};
 use super::guard::Guard;
+use super::hangup::Hangup;
 use super::options::{HEADERS_MAX, ServerOptions};
 use super::pending::Pending;
 use super::server::{Endpoint, Phase};
@@ -219,11 +220,11 @@ pub(crate) async fn serve<S, B>(
     });
     let http2 = verdict == Verdict::Http2;
     let supervisor = shared.options.supervision.as_ref().map(|supervision| (supervision.0)(http2));
-    let service =
-        Annotated { service: served.service, info: Arc::clone(&info), supervisor: supervisor.clone() };
-    let supervisor = supervisor.as_deref();
+    let hangup = hangup(&endpoint, &info);
     let guard = http2.then(|| Guard::new(&shared.options.keepalive));
-    let io = EdgeIo::new(stream, guard, Arc::clone(&shared.stats), info.runtime);
+    let io = EdgeIo::new(stream, guard, hangup.clone(), Arc::clone(&shared.stats), info.runtime);
+    let service = Annotated { service: served.service, info, supervisor: supervisor.clone(), hangup };
+    let supervisor = supervisor.as_deref();
     let abuse = io.abuse();
     // Boxed, one or the other: a connection keeps only the state machine of its own protocol for its (long) life.
     let outcome = if http2 {
@@ -245,6 +246,11 @@ pub(crate) async fn serve<S, B>(
     } else if let Some(Err(error)) = outcome {
         tracing::debug!(listener = %endpoint.name, %remote, error = %chain(&*error), "connection ended");
     }
+}
+
+fn hangup(endpoint: &Endpoint, info: &ConnectionInfo) -> Option<Arc<Hangup>> {
+    let is_optional = endpoint.tls.as_ref().is_some_and(|tls| tls.settings().client_cert_optional);
+    (is_optional && info.identity.is_some()).then(Arc::default)
 }
 
 /// HTTP/2 by hyper, with a task for each stream.

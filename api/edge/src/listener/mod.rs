@@ -23,7 +23,9 @@ pub mod bind;
 mod connection;
 mod gather;
 mod guard;
+mod hangup;
 mod lean;
+mod linger;
 pub mod options;
 mod pending;
 #[doc(hidden)]
@@ -39,6 +41,7 @@ mod turns;
 pub use address::{ListenUrl, Scheme};
 pub use bind::{BindOptions, ListenError, Listener};
 pub use connection::{BoxError, ConnectionInfo, RemoteAddress};
+pub use hangup::Hangup;
 pub use options::{HEAD_BYTES_MAX, HEADERS_MAX, Keepalive, ServerOptions};
 pub use server::{Server, ShutdownReport};
 pub use stats::EdgeStats;

@@ -19,6 +19,8 @@ use tokio_rustls::server::TlsStream;
 use super::authority::Repair;
 use super::gather::Steps;
 use super::guard::{Abuse, Guard};
+use super::hangup::Hangup;
+use super::linger::Linger;
 use super::share::Share;
 use super::sniff;
 use super::stats::EdgeStats;
@@ -50,8 +52,11 @@ pub(crate) struct EdgeIo {
     /// `None` where the connection bounds its own turns.
     share: Option<Share>,
     guard: Option<Guard>,
+    hangup: Option<Arc<Hangup>>,
     /// Gone as soon as the first request was in order; boxed, because idle connections are many.
     repair: Option<Box<Repair>>,
+    /// Set once an HTTP/2 connection has sent its last byte.
+    linger: Option<Box<Linger>>,
     stats: Arc<EdgeStats>,
     worker: usize,
     abuse: Arc<parking_lot::Mutex<Option<Abuse>>>,
@@ -181,11 +186,22 @@ impl EdgeIo {
     pub(crate) fn new(
         stream: Replayed<Stream>,
         guard: Option<Guard>,
+        hangup: Option<Arc<Hangup>>,
         stats: Arc<EdgeStats>,
         worker: usize,
     ) -> Self {
         let repair = guard.is_some().then(|| Box::new(Repair::new()));
-        EdgeIo { stream, share: Some(Share::default()), guard, repair, stats, worker, abuse: Arc::default() }
+        EdgeIo {
+            stream,
+            share: Some(Share::default()),
+            guard,
+            hangup,
+            repair,
+            linger: None,
+            stats,
+            worker,
+            abuse: Arc::default(),
+        }
     }
 
     /// The same for a connection that bounds its own turns.
@@ -255,6 +271,7 @@ impl AsyncRead for EdgeIo {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        self.hangup.as_ref().map_or(Ok(()), |hangup| hangup.check_and_register(cx))?;
         let before = buf.filled().len();
         ready!(self.poll_share(cx));
         let most = self.share.as_ref().map_or(usize::MAX, Share::read_bytes_max);
@@ -298,6 +315,7 @@ impl AsyncRead for EdgeIo {
 
 impl AsyncWrite for EdgeIo {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        self.hangup.as_deref().map_or(Ok(()), Hangup::check)?;
         ready!(self.poll_share(cx));
         let written = ready!(Pin::new(&mut self.stream).poll_write(cx, buf))?;
         self.count_moved(written);
@@ -310,7 +328,12 @@ impl AsyncWrite for EdgeIo {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(cx)
+        let EdgeIo { stream, guard, linger, .. } = &mut *self;
+        if linger.is_none() {
+            ready!(Pin::new(&mut *stream).poll_shutdown(cx))?;
+            *linger = guard.is_some().then(|| Box::new(Linger::new()));
+        }
+        linger.as_mut().map_or(Poll::Ready(()), |linger| linger.poll(stream, cx)).map(Ok)
     }
 
     fn poll_write_vectored(
@@ -318,6 +341,7 @@ impl AsyncWrite for EdgeIo {
         cx: &mut Context<'_>,
         bufs: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        self.hangup.as_deref().map_or(Ok(()), Hangup::check)?;
         ready!(self.poll_share(cx));
         let written = ready!(Pin::new(&mut self.stream).poll_write_vectored(cx, bufs))?;
         self.count_moved(written);

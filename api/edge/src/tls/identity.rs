@@ -28,6 +28,8 @@ pub struct PeerIdentity {
     pub serial: String,
     /// SHA-256 of the certificate in hexadecimal.
     pub fingerprint: String,
+    /// SHA-256 of its SubjectPublicKeyInfo in hexadecimal.
+    pub key_fingerprint: String,
     /// End of validity as seconds since the Unix epoch.
     pub not_after_unix_s: i64,
 }
@@ -42,6 +44,7 @@ impl PeerIdentity {
             organizations: texts(parsed.subject().iter_organization()),
             serial: hexadecimal(parsed.raw_serial()),
             fingerprint: hexadecimal(&Sha256::digest(certificate)),
+            key_fingerprint: hexadecimal(&Sha256::digest(parsed.public_key().raw)),
             not_after_unix_s: parsed.validity().not_after.timestamp(),
             ..PeerIdentity::default()
         };

@@ -224,6 +224,7 @@ fn build(settings: &TlsSettings, provider: &Arc<CryptoProvider>) -> Result<Loade
             let policy = PeerPolicy {
                 common_names: settings.allowed_common_names.clone(),
                 hostnames: settings.allowed_server_names()?,
+                refused_organization: settings.refused_organization,
                 revoked,
             };
             let verifier = Arc::new(IncomingVerifier { chain, policy });

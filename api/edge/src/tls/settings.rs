@@ -162,6 +162,8 @@ pub struct TlsSettings {
     pub named_certificates: Vec<NamedCertificate>,
     /// Incoming only: do not speak HTTP/2.
     pub http1_only: bool,
+    /// An organization whose certificates are refused although their CA is trusted.
+    pub refused_organization: Option<&'static str>,
     /// Lowest version; `None` is TLS 1.2.
     pub version_min: Option<TlsVersion>,
     /// Highest version; `None` is TLS 1.3.

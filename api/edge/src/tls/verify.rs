@@ -26,6 +26,7 @@ use super::material::RevokedSerials;
 pub(crate) struct PeerPolicy {
     pub(crate) common_names: Vec<String>,
     pub(crate) hostnames: Vec<ServerName<'static>>,
+    pub(crate) refused_organization: Option<&'static str>,
     pub(crate) revoked: Option<RevokedSerials>,
 }
 
@@ -40,6 +41,9 @@ pub enum PolicyError {
         /// The allowed names.
         allowed: Vec<String>,
     },
+    /// It names the refused organization.
+    #[error("certificates of the organization {0:?} are not accepted on this port")]
+    Organization(&'static str),
     /// It is valid for none of the allowed hostnames.
     #[error("certificate of {found:?} is valid for none of the allowed hostnames {allowed:?}")]
     Hostname {
@@ -62,6 +66,12 @@ impl PeerPolicy {
             if !self.common_names.contains(&found) {
                 return Err(refuse(PolicyError::CommonName { found, allowed: self.common_names.clone() }));
             }
+        }
+        if let Some(refused) = self.refused_organization
+            && PeerIdentity::parse(leaf)
+                .is_none_or(|peer| peer.organizations.iter().any(|own| own == refused))
+        {
+            return Err(refuse(PolicyError::Organization(refused)));
         }
         if !self.hostnames.is_empty() {
             let parsed = ParsedCertificate::try_from(leaf)?;
