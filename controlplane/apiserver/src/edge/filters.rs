@@ -24,6 +24,7 @@ use keelson_schema::Schema;
 use keelson_schema::codec::Format;
 
 use super::response_body::{FlowState, LongRunningGuard, RequestGuard, ResponseBody, Source};
+use super::slow_readers::SMALL_BYTES_MAX;
 use super::watch_stream::WatchStream;
 use super::{Edge, UserReporter, gzip, policy, websocket};
 use crate::StatusError;
@@ -93,6 +94,9 @@ impl Edge {
             None => response,
         };
         let (mut parts, payload) = response.into_parts();
+        if let Payload::Full(_) = payload {
+            drop(guard.take_seats());
+        }
         guard.code = parts.status.as_u16();
         if self.server.shutdown.has_begun() {
             guard.drain_connection();
@@ -231,7 +235,15 @@ impl Edge {
         let (parts, payload) = self.server.dispatch(asked, &request).await.into_parts();
         match payload {
             Payload::Events(events) => self.serve_watch(asked, &mut request, parts, events, guard),
-            whole => Response::from_parts(parts, whole),
+            whole => {
+                let is_small = matches!(&whole, Payload::Full(body) if body.len() <= SMALL_BYTES_MAX);
+                if !is_small && let Some(Identity { user, .. }) = request.extensions_mut().remove() {
+                    let ambient = Arc::clone(&self.server.ambient);
+                    guard.delivery =
+                        Some(Arc::clone(&self.slow_readers).watch(user, guard.take_seats(), ambient));
+                }
+                Response::from_parts(parts, whole)
+            }
         }
     }
 
@@ -242,6 +254,9 @@ impl Edge {
         user: &Identity,
         guard: &mut RequestGuard,
     ) -> Result<(), ApiResponse> {
+        if self.slow_readers.has_too_many(&user.user) && !user.is_in_group(MASTERS) {
+            return Err(too_many_requests(1));
+        }
         let is_long_running = asked.is_long_running();
         let is_exempt = user.is_in_group(MASTERS) || (self.flows.is_some() && !is_long_running);
         guard.in_flight = self.in_flight.acquire(asked, is_exempt).map_err(|_| too_many_requests(1))?;
@@ -298,6 +313,7 @@ impl Edge {
         guard: &mut RequestGuard,
     ) -> ApiResponse {
         guard.mark_long_running();
+        guard.body_permit = None;
         let counts = guard.series.as_ref().map(|series| self.server.metrics().events(series));
         let running = guard.series.as_ref().map(|series| self.server.metrics().long_running(series));
         let running = running.map(LongRunningGuard::new);

@@ -22,6 +22,7 @@ mod max_in_flight;
 mod policy;
 mod response_body;
 mod service;
+mod slow_readers;
 mod traffic;
 mod watch_stream;
 pub(crate) mod websocket;
@@ -41,6 +42,7 @@ use crate::flowcontrol::FlowControl;
 use crate::server::Server;
 use bodies::BodyReader;
 use max_in_flight::MaxInFlight;
+use slow_readers::SlowReaders;
 
 /// The pause between two looks at the requests that a shutdown waits for.
 const DRAIN_CHECK_INTERVAL: Duration = Duration::from_millis(20);
@@ -56,6 +58,7 @@ pub struct Edge {
     in_flight: MaxInFlight,
     flows: Option<FlowControl>,
     bodies: BodyReader,
+    slow_readers: Arc<SlowReaders>,
     policy: Policy,
     /// Whether new requests are refused, because the server shuts down.
     is_refusing: AtomicBool,
@@ -81,6 +84,7 @@ impl Edge {
             in_flight: places,
             flows,
             bodies,
+            slow_readers: Arc::default(),
             policy,
             is_refusing: AtomicBool::new(false),
         })

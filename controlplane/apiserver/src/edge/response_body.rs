@@ -20,6 +20,7 @@ use keelson_metrics::Gauge;
 use super::bodies::BodyPermit;
 use super::gzip::Compressor;
 use super::max_in_flight::InFlightPermit;
+use super::slow_readers::Delivery;
 use super::traffic::OpenRequest;
 use crate::flowcontrol::{Classification, Seat};
 use crate::metrics::Series;
@@ -65,6 +66,7 @@ impl Body for ResponseBody {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, ResponseAborted>>> {
         let ResponseBody { source, guard } = self.get_mut();
+        guard.delivery.iter().for_each(Delivery::asked);
         let chunk = match source {
             Source::Whole(rest) if rest.is_empty() => None,
             Source::Whole(rest) => Some(rest.split_to(rest.len().min(CHUNK_BYTES))),
@@ -75,7 +77,9 @@ impl Body for ResponseBody {
                 Err(broken) => return Poll::Ready(Some(Err(broken))),
             },
         };
-        guard.bytes += chunk.as_ref().map_or(0, |chunk| chunk.len() as u64);
+        let bytes = chunk.as_ref().map_or(0, Bytes::len);
+        guard.bytes += bytes as u64;
+        guard.delivery.iter().for_each(|delivery| delivery.taken(bytes));
         Poll::Ready(chunk.map(|chunk| Ok(Frame::data(chunk))))
     }
 
@@ -123,6 +127,8 @@ pub(super) struct RequestGuard {
     /// The resources of a proxied request.
     pub(super) proxied: Option<Arc<ProxiedRequest>>,
     pub(super) flow: FlowState,
+    /// The holder of a large response's seats.
+    pub(super) delivery: Option<Delivery>,
 }
 
 /// A request's priority and fairness state.
@@ -151,7 +157,13 @@ impl RequestGuard {
             running: None,
             flow: FlowState::default(),
             proxied: None,
+            delivery: None,
         }
+    }
+
+    /// Takes out all that other requests may wait for.
+    pub(super) fn take_seats(&mut self) -> impl Send + use<> {
+        (self.in_flight.take(), self.body_permit.take(), self.flow.seat.take())
     }
 
     /// Removes the response's deadline.

@@ -74,7 +74,13 @@ impl Default for Keepalive {
 impl Keepalive {
     /// The endpoint with these pings.
     pub fn apply(self, endpoint: Endpoint) -> Endpoint {
-        endpoint.http2_keep_alive_interval(self.time).keep_alive_timeout(self.timeout)
+        // All requests share a connection, and the unread events of a watch whose client is slow count against its window. The
+        // library's has room for two such watches, the largest for a thousand.
+        const WINDOW_BYTES: u32 = (1 << 31) - 1;
+        endpoint
+            .initial_connection_window_size(WINDOW_BYTES)
+            .http2_keep_alive_interval(self.time)
+            .keep_alive_timeout(self.timeout)
     }
 }
 
