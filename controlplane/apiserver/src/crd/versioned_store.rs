@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures::{FutureExt, StreamExt, future};
+use futures::{FutureExt, StreamExt};
 use keelson_schema::codec::{self, Format};
 use keelson_schema::{Object, Text, Value, json};
 
@@ -140,26 +140,28 @@ impl VersionedStore {
         Ok(Read { last, items: stored, remaining: found.remaining, revision, ..Read::default() })
     }
 
-    /// Completes when the CRD's spec or accepted names change, or it is deleted.
+    /// Completes when the CRD's spec or accepted names change, when it is deleted, or when that cannot be known any more.
     async fn crd_changed(self, after: u64) {
+        /// A first failure must not end the watch: its own error, such as a compacted revision, has to reach the client.
+        const WATCHES_MAX: usize = 3;
         let shared = &self.custom.shared;
         let key = format!("{KEY_PREFIX}{}.{}", shared.names.plural, shared.group);
-        let Ok(mut watch) = self.inner.watch(Keys::Single(key), after.max(shared.revision)).await else {
-            return future::pending().await;
-        };
-        while let Some(told) = watch.changes.next().await {
-            let is_same = match told {
-                Ok(StoreEvent::Progress(_)) => true,
-                Ok(StoreEvent::Change(Change { now: Some(now), .. })) => shared.matches_stored(&now),
-                Ok(StoreEvent::Change(_)) => false,
-                // The state is unknown; the watch continues with the CRD that it has.
-                Err(_) => return future::pending().await,
-            };
-            if !is_same {
-                return;
+        let mut after = after.max(shared.revision);
+        for _ in 0..WATCHES_MAX {
+            if let Ok(mut watch) = self.inner.watch(Keys::Single(key.clone()), after).await {
+                while let Some(Ok(told)) = watch.changes.next().await {
+                    if let StoreEvent::Change(Change { now, .. }) = told
+                        && !now.is_some_and(|now| shared.matches_stored(&now))
+                    {
+                        return;
+                    }
+                }
+            }
+            match self.inner.get(&key).await {
+                Ok(Found { found: Some(now), revision }) if shared.matches_stored(&now) => after = revision,
+                _ => return,
             }
         }
-        future::pending().await
     }
 
     async fn convert_event(&self, told: StoreEvent) -> Result<StoreEvent, StoreError> {

@@ -13,6 +13,7 @@ use futures::{StreamExt, TryStreamExt};
 use http::Request;
 use keelson_apiserver::aggregation;
 use keelson_apiserver::crd::controller;
+use keelson_apiserver::response::Payload;
 use keelson_apiserver::served_versions::ServedVersions;
 use keelson_apiserver::server::Server;
 use keelson_apiserver::store::memory::Memory;
@@ -30,7 +31,7 @@ use super::{common, send_json};
 const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 const API_SERVICES: &str = "/apis/apiregistration.k8s.io/v1/apiservices";
 
-/// A store that counts the CRDs and APIServices that it hands out, and whose watches can be broken.
+/// A store that counts the CRDs and APIServices that it hands out, and whose watches of them can be broken.
 #[derive(Default)]
 struct Counting {
     inner: Memory,
@@ -61,6 +62,9 @@ impl Store for Counting {
     }
 
     async fn watch(&self, keys: Keys, after: u64) -> Result<Watch, StoreError> {
+        if !keys.start().starts_with("/registry/api") {
+            return self.inner.watch(keys, after).await;
+        }
         let Watch { changes, request_progress } = self.inner.watch(keys, after).await?;
         let (values, mut breaks) = (Arc::clone(&self.values), self.breaks.subscribe());
         let changes = changes.take_until(async move { breaks.changed().await }).inspect_ok(move |event| {
@@ -265,4 +269,22 @@ async fn changes_during_a_broken_watch_are_found_by_the_next_list() {
     assert_eq!(services, ["v1.new.example.org"]);
     let groups = get(&server, "/apis").await.to_string();
     assert!(groups.contains("new.example.org") && !groups.contains("old.example.org"));
+}
+
+#[tokio::test]
+async fn a_watch_follows_its_crd_again_after_a_failure() {
+    let cluster = Cluster::default();
+    let server = cluster.start().await;
+    define(&server, "example.org", 0..1).await;
+    let request = Request::get("/apis/example.org/v1/toy0s?watch=1").extension(common::admin());
+    let response = server.handle(&request.body(Bytes::new()).unwrap()).await;
+    let Payload::Events(events) = response.into_body() else { panic!("no watch") };
+    let watch = tokio::spawn(events.count());
+    cluster.rest().await;
+    cluster.store.breaks.send_replace(());
+    cluster.rest().await;
+    assert!(!watch.is_finished());
+    send_json(&server, "DELETE", &format!("{CRDS}/toy0s.example.org"), &Value::Null).await;
+    cluster.rest().await;
+    assert!(watch.is_finished());
 }
