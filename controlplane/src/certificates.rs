@@ -44,7 +44,7 @@ struct CaProfile {
     subject: &'static str,
 }
 
-const CLUSTER_CA: CaProfile = CaProfile { name: "ca", subject: "keelson" };
+const CLUSTER_CA: CaProfile = CaProfile { name: "ca", subject: keelson_x509::CLUSTER_CA_NAME };
 /// A separate CA that signs for no user: its certificates can impersonate anyone at extension API servers.
 const FRONT_PROXY_CA: CaProfile = CaProfile { name: "front-proxy-ca", subject: "front-proxy-ca" };
 /// A separate CA that signs only for servers: its certificates give full access to the store.
@@ -285,6 +285,8 @@ fn params(subject: &str) -> CertificateParams {
     params.distinguished_name = rcgen::DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, subject);
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    // New certificates must name the identifier that the stored CA has.
+    params.key_identifier_method = rcgen::KeyIdMethod::Sha256;
     params.key_usages =
         vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign, KeyUsagePurpose::DigitalSignature];
     params

@@ -2,7 +2,8 @@
 //!
 //! # Invariants
 //! - The common name is the user, the organizations are the groups, the fingerprint is the credential ID.
-//! - An untrusted certificate is marked as such, so that its sender is not treated as anonymous.
+//! - An untrusted certificate is marked as such, so that its sender is not treated as anonymous. So is one that has expired
+//!   since the handshake.
 //!
 //! Source: k8s.io/apiserver `authentication/request/x509`.
 
@@ -13,20 +14,25 @@ use keelson_apiserver::access::authenticate::CREDENTIAL;
 use keelson_apiserver::access::{FrontProxy, Identity, UntrustedCertificate};
 use keelson_apiserver::edge::UserReporter;
 use keelson_apiserver::streams::ClientAddress;
+use keelson_edge::clock;
 use keelson_edge::listener::{ConnectionInfo, RemoteAddress};
 
 /// Adds the identity of the request's connection to its extensions.
 pub(crate) fn identify(extensions: &mut Extensions) {
     if let Some(connection) = extensions.get::<Arc<ConnectionInfo>>().cloned() {
-        insert_identity(&connection, extensions);
+        insert_identity(&connection, clock::unix_now().as_secs().cast_signed(), extensions);
     }
 }
 
-fn insert_identity(connection: &ConnectionInfo, extensions: &mut Extensions) {
+fn insert_identity(connection: &ConnectionInfo, now: i64, extensions: &mut Extensions) {
     let payer = Arc::clone(&connection.payer);
     extensions.insert(UserReporter(Arc::new(move |user| payer.is(user))));
     if let RemoteAddress::Tcp(address) = connection.remote {
         extensions.insert(ClientAddress(address.ip().to_canonical()));
+    }
+    if connection.identity.iter().chain(&connection.front_proxy).any(|shown| shown.not_after_unix_s < now) {
+        extensions.insert(UntrustedCertificate);
+        return;
     }
     if let Some(certificate) = &connection.identity {
         let mut identity =
@@ -64,7 +70,7 @@ mod tests {
             runtime: 0,
         };
         let mut extensions = Extensions::new();
-        insert_identity(&connection, &mut extensions);
+        insert_identity(&connection, 0, &mut extensions);
         extensions
     }
 
@@ -92,5 +98,12 @@ mod tests {
         let nobody = extensions_of(None, None, false);
         assert_eq!((nobody.get::<Identity>(), nobody.get::<FrontProxy>()), (None, None));
         assert_eq!(nobody.get::<UntrustedCertificate>(), None);
+    }
+
+    #[test]
+    fn a_connection_does_not_prolong_its_certificate() {
+        let expired = PeerIdentity { not_after_unix_s: -1, ..PeerIdentity::default() };
+        let found = extensions_of(Some(expired), None, false);
+        assert_eq!((found.get(), found.get::<Identity>()), (Some(&UntrustedCertificate), None));
     }
 }

@@ -21,6 +21,7 @@ use serde_json::{Value, json};
 use tokio::sync::Notify;
 
 use crate::components::Component;
+use crate::machine;
 
 const NAMESPACE: &str = "kube-system";
 const SERVICE: &str = "kube-dns";
@@ -29,6 +30,8 @@ const SLICE: &str = "kube-dns-keelson";
 const CLUSTER_DNS: &str = "network.keelson.dev/cluster-dns";
 /// The annotation with the address at which that server answers other nodes.
 const ENDPOINT: &str = "network.keelson.dev/cluster-dns-endpoint";
+/// The port of every agent's endpoint.
+const PORT: u16 = 10053;
 /// The size of the slices of upstream's controller.
 const ENDPOINTS_MAX: usize = 100;
 /// Every heartbeat of a Node asks for a pass, and a failed one is repeated.
@@ -129,20 +132,21 @@ fn next_step(
     for node in nodes.iter().filter(|node| node.metadata.annotations.get(CLUSTER_DNS) == Some(&*cluster_ip)) {
         let endpoint =
             node.metadata.annotations.get(ENDPOINT).and_then(|text| text.parse::<SocketAddr>().ok());
-        let endpoint = endpoint.filter(|endpoint| endpoint.is_ipv4() == address.is_ipv4());
+        let endpoint =
+            endpoint.filter(|endpoint| is_usable(*endpoint) && endpoint.is_ipv4() == address.is_ipv4());
         servers.extend(endpoint.map(|endpoint| (!node.is_ready(), &*node.metadata.name, endpoint)));
     }
     servers.sort_unstable();
     let is_ours = |service: &Service| {
         service.metadata.annotations.get(CLUSTER_DNS).is_some() && service.spec.selector.is_none()
     };
-    let port = match (servers.first(), service) {
-        (Some((_, _, first)), Some(service)) if is_ours(service) => first.port(),
+    match service {
+        Some(service) if is_ours(service) && !servers.is_empty() => {}
         _ if slice.is_some() => return Some(Step::DeleteSlice),
-        (_, None) if servers.len() > 1 => return Some(Step::CreateService),
+        None if servers.len() > 1 => return Some(Step::CreateService),
         _ => return None,
-    };
-    let endpoints = servers.iter().filter(|(_, _, endpoint)| endpoint.port() == port).take(ENDPOINTS_MAX).map(
+    }
+    let endpoints = servers.iter().take(ENDPOINTS_MAX).map(
         |(is_down, name, endpoint)| json!({ "addresses": [endpoint.ip()], "nodeName": name, "conditions": { "ready": !is_down } }),
     );
     let labels = json!({ "kubernetes.io/service-name": SERVICE, "endpointslice.kubernetes.io/managed-by": "network.keelson.dev" });
@@ -152,12 +156,18 @@ fn next_step(
         "metadata": { "namespace": NAMESPACE, "name": SLICE, "labels": labels },
         "addressType": if address.is_ipv4() { "IPv4" } else { "IPv6" },
         "endpoints": endpoints.collect::<Value>(),
-        "ports": [{ "name": "dns", "protocol": "UDP", "port": port }, { "name": "dns-tcp", "protocol": "TCP", "port": port }],
+        "ports": [{ "name": "dns", "protocol": "UDP", "port": PORT }, { "name": "dns-tcp", "protocol": "TCP", "port": PORT }],
     });
     let view: EndpointSlice = serde_json::from_value(wanted.clone()).expect("it is a slice");
     let is_current =
         slice.is_some_and(|slice| slice.endpoints == view.endpoints && slice.ports == view.ports);
     (!is_current).then_some(Step::ApplySlice(wanted))
+}
+
+/// Whether the slice can hold an endpoint. A node writes its own, and an invalid one would cost all the others theirs.
+fn is_usable(endpoint: SocketAddr) -> bool {
+    let address = endpoint.ip();
+    endpoint.port() == PORT && address == address.to_canonical() && machine::is_routable(address)
 }
 
 fn service(address: IpAddr) -> Value {
@@ -212,6 +222,21 @@ mod tests {
         for foreign in [from_value(object).unwrap(), Service::default()] {
             assert_eq!(next_step(ADDRESS, &nodes, Some(&foreign), Some(&slice)), Some(Step::DeleteSlice));
             assert_eq!(next_step(ADDRESS, &nodes, Some(&foreign), None), None);
+        }
+    }
+
+    #[test]
+    fn an_odd_endpoint_of_one_node_leaves_the_slice_as_it_is() {
+        let ours: Service = from_value(service(ADDRESS)).unwrap();
+        let honest = [node(2, "10.96.0.10", "False")];
+        for endpoint in ["192.0.2.1:53", "127.0.0.1:10053"] {
+            let annotations = json!({ CLUSTER_DNS: "10.96.0.10", ENDPOINT: endpoint });
+            let odd = from_value(json!({ "metadata": { "name": "a", "annotations": annotations } })).unwrap();
+            let both = [Arc::new(odd), Arc::clone(&honest[0])];
+            assert_eq!(
+                next_step(ADDRESS, &both, Some(&ours), None),
+                next_step(ADDRESS, &honest, Some(&ours), None)
+            );
         }
     }
 }

@@ -3,6 +3,8 @@
 //! # Invariants
 //! - A name is resolved for each connection, unless the caller has chosen the address. The certificate must have the name in both cases.
 //! - Errors use Go's texts, since people and programs know them.
+//! - No request goes to an API server under the certificate for kubelets: a node names its own address and port, and could lead the
+//!   callers of its proxy there as administrators.
 //!
 //! Source: k8s.io/kubernetes `pkg/kubelet/client/kubelet_client.go` (`MakeTransport`); Go, `net` (`OpError`), `crypto/x509`.
 
@@ -18,7 +20,8 @@ use keelson_client::Cache;
 use keelson_client::views::Node;
 use keelson_edge::clock;
 use keelson_edge::tls::settings::Flags;
-use keelson_edge::tls::{ClientTls, TlsError, TlsRole, TlsSettings};
+use keelson_edge::tls::{ClientTls, PeerIdentity, TlsError, TlsRole, TlsSettings};
+use rustls_pki_types::CertificateDer;
 use tokio::net::lookup_host;
 
 use crate::certificates::CertKeyPaths;
@@ -90,7 +93,8 @@ impl ClusterDialer {
     ) -> Option<Result<Box<dyn Stream>, String>> {
         let (nodes, pod) = (self.nodes.get()?, SocketAddr::new(host.parse().ok()?, port));
         nodes.synced().await;
-        let agent = pod_tunnel::agent(&nodes.list(), pod.ip(), || pod_tunnel::source_towards(pod))?;
+        let agent =
+            pod_tunnel::agent(&nodes.list(), pod.ip(), |to| pod_tunnel::source_towards((to, port).into()))?;
         let peer =
             Peer { host: agent.ip().to_string(), port: agent.port(), resolved: None, trust: Trust::Kubelet };
         let opened = match self.connect(&peer).await {
@@ -105,8 +109,9 @@ impl ClusterDialer {
 
     async fn connected(&self, peer: &Peer) -> Result<Box<dyn Stream>, String> {
         let host = peer.resolved.map_or_else(|| peer.host.clone(), |found| found.to_string());
-        let is_kubelet = matches!(peer.trust, Trust::Kubelet | Trust::UnverifiedKubelet);
-        if !is_kubelet && let Some(tunnelled) = self.through_agent(&host, peer.port).await {
+        if !is_kubelet(peer)
+            && let Some(tunnelled) = self.through_agent(&host, peer.port).await
+        {
             return tunnelled.map_err(|why| format!("dial tcp {}: connect: {why}", peer.address()));
         }
         let stream = dial(&host, peer.port).await.map_err(|DialError { address, source }| match address {
@@ -139,6 +144,12 @@ impl Network for ClusterDialer {
             let Some(tls) = tls else { return Ok(stream) };
             let shaken = clock::within(HANDSHAKE_TIME, tls.connect_http1(&peer.host, stream)).await;
             match shaken.ok_or("net/http: TLS handshake timeout")? {
+                Ok(stream) if is_kubelet(&peer) && is_api_server(stream.get_ref().1.peer_certificates()) => {
+                    Err(format!(
+                        "{} is an API server, not a kubelet; check the addresses of the Node",
+                        peer.address()
+                    ))
+                }
                 Ok(stream) => Ok(Box::new(stream) as Box<dyn Stream>),
                 Err(error) => Err(handshake_error(&error)),
             }
@@ -148,6 +159,15 @@ impl Network for ClusterDialer {
     fn resolve(&self, host: &str) -> BoxFuture<'static, Result<Vec<IpAddr>, String>> {
         Box::pin(addresses(host.to_owned()))
     }
+}
+
+fn is_kubelet(peer: &Peer) -> bool {
+    matches!(peer.trust, Trust::Kubelet | Trust::UnverifiedKubelet)
+}
+
+fn is_api_server(chain: Option<&[CertificateDer<'_>]>) -> bool {
+    let shown = chain.and_then(<[_]>::first).and_then(PeerIdentity::parse);
+    shown.is_some_and(|shown| shown.dns_names.iter().any(|name| name == "kubernetes.default.svc"))
 }
 
 async fn addresses(host: String) -> Result<Vec<IpAddr>, String> {

@@ -14,26 +14,35 @@ use ipnet::IpNet;
 use keelson_client::views::Node;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
+use crate::machine;
+
 /// The annotation of a Node with the built-in pod network: the port of its agent's `/dial`.
 const DIAL_PORT: &str = "network.keelson.dev/dial-port";
 /// The limit of the head of the agent's response, and of the text of its refusal.
 const RESPONSE_BYTES_MAX: usize = 4096;
 
-/// The agent through which a pod is reached; none if it is dialled directly. `source` gives the machine's own address towards it.
+/// The agent through which a pod is reached; none if it is dialled directly. `source_towards` asks the routing table.
 pub(crate) fn agent(
     nodes: &[Arc<Node>],
     pod: IpAddr,
-    source: impl FnOnce() -> Option<IpAddr>,
+    source_towards: impl Fn(IpAddr) -> Option<IpAddr>,
 ) -> Option<SocketAddr> {
-    let announced =
-        || nodes.iter().filter_map(|node| Some((node, node.metadata.annotations.get(DIAL_PORT)?)));
-    let (node, port) = announced().find(|(node, _)| is_in_pod_range(node, pod))?;
-    let is_own =
-        |node: &Node, source| is_in_pod_range(node, source) || internal_ips(node).any(|own| own == source);
-    if source().is_some_and(|source| announced().any(|(node, _)| is_own(node, source))) {
-        return None;
-    }
-    Some(SocketAddr::new(internal_ips(node).next()?, port.parse().ok()?))
+    let is_local = |address| source_towards(address) == Some(address);
+    // Of overlapping ranges the older one counts, as in the nodes' routes.
+    let owners = nodes.iter().filter(|node| is_in_pod_range(node, pod));
+    let node = owners.min_by_key(|node| (node.metadata.creation_timestamp, &node.metadata.name))?;
+    let port = node.metadata.annotations.get(DIAL_PORT)?.parse().ok()?;
+    let address = internal_ips(node).find(|address| machine::is_routable(*address))?;
+    let is_own = |source| {
+        let mut announced = nodes.iter().filter(|other| other.metadata.annotations.get(DIAL_PORT).is_some());
+        // Any node can report this machine's address. One that runs here and has peers has the first of its pod range here too.
+        announced.any(|other| {
+            let is_here =
+                || Arc::ptr_eq(other, node) || pod_ranges(other).any(|range| is_local(range.network()));
+            is_in_pod_range(other, source) || internal_ips(other).any(|own| own == source) && is_here()
+        })
+    };
+    (!source_towards(pod).is_some_and(is_own)).then_some(SocketAddr::new(address, port))
 }
 
 /// The source address of this machine's packets to an address; none without a route.
@@ -80,7 +89,11 @@ pub(crate) async fn open(
 }
 
 fn is_in_pod_range(node: &Node, address: IpAddr) -> bool {
-    node.spec.pod_cidrs.iter().any(|range| range.parse::<IpNet>().is_ok_and(|range| range.contains(&address)))
+    pod_ranges(node).any(|range| range.contains(&address))
+}
+
+fn pod_ranges(node: &Node) -> impl Iterator<Item = IpNet> {
+    node.spec.pod_cidrs.iter().filter_map(|range| range.parse().ok())
 }
 
 fn internal_ips(node: &Node) -> impl Iterator<Item = IpAddr> {
@@ -114,12 +127,18 @@ mod tests {
             ("10.244.1.5", "192.0.2.99", "192.0.2.1:10251"),
             ("10.244.1.5", "no route", "192.0.2.1:10251"),
             ("10.244.1.5", "192.0.2.2", "directly"),
+            // The first node only claims this machine's address.
+            ("10.244.2.5", "192.0.2.1", "192.0.2.2:10250"),
             ("10.244.1.5", "10.244.2.0", "directly"),
             ("10.244.3.5", "192.0.2.99", "directly"),
             ("192.0.2.1", "192.0.2.99", "directly"),
         ] {
             assert_eq!(
-                agent(&nodes, pod.parse().unwrap(), || source.parse().ok()),
+                agent(&nodes, pod.parse().unwrap(), |to| if to.to_string() == "10.244.2.0" {
+                    Some(to)
+                } else {
+                    source.parse().ok()
+                }),
                 expected.parse().ok(),
                 "{pod} {source}"
             );

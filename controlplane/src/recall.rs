@@ -20,6 +20,8 @@ use serde_json::Value;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::watch;
 
+use crate::machine;
+
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
 /// The header that the node agent's port reads.
 const HEADER: &str = "keelson-api-server";
@@ -95,7 +97,12 @@ fn port_of(node: &Value) -> Option<Peer> {
         addresses.iter().find(|one| one["type"] == "InternalIP")?["address"].as_str()?.parse().ok()?;
     let port = u16::try_from(node["status"]["daemonEndpoints"]["kubeletEndpoint"]["Port"].as_u64()?).ok()?;
     // Its certificate may have expired for want of a server, and the call holds no secret.
-    (port > 0).then(|| Peer { host: host.to_string(), port, resolved: None, trust: Trust::UnverifiedKubelet })
+    (port > 0 && machine::is_routable(host)).then(|| Peer {
+        host: host.to_string(),
+        port,
+        resolved: None,
+        trust: Trust::UnverifiedKubelet,
+    })
 }
 
 async fn call(network: &dyn Network, peer: &Peer, own: SocketAddr) -> Result<(), String> {
@@ -138,6 +145,11 @@ mod tests {
             "daemonEndpoints": { "kubeletEndpoint": { "Port": 10251 } },
         } });
         assert_eq!(port_of(&node).unwrap().address(), "192.0.2.7:10251");
+        for special in ["127.0.0.1", "::ffff:127.0.0.1", "0.0.0.0", "169.254.0.1"] {
+            let mut node = node.clone();
+            node["status"]["addresses"][1]["address"] = special.into();
+            assert_eq!(port_of(&node), None, "{special}");
+        }
         node["metadata"]["labels"]["simulation.keelson.dev/node"] = "true".into();
         assert_eq!((port_of(&node), port_of(&json!({}))), (None, None));
     }

@@ -143,7 +143,8 @@ impl ControlPlane {
         Ok(created)
     }
 
-    /// Runs registration, the post-start loops and the watch of the priority and fairness configuration, until it is dropped.
+    /// Runs registration, the post-start loops, the watch of the priority and fairness configuration and the disconnection of
+    /// removed nodes, until it is dropped.
     pub fn run_background(&self) -> impl Future<Output = ()> + Send + use<> {
         let (server, store) = (Arc::clone(&self.server), Arc::clone(&self.store));
         let (registration, boot) = (self.settings.registration.clone(), self.settings.bootstrap);
@@ -151,7 +152,12 @@ impl ControlPlane {
         let moved_to = self.moved_to.clone();
         async move {
             let loops = post_start::run(&server, &boot, &registration.host);
-            futures::join!(registration.run(&server, &*store, moved_to), loops, follows);
+            futures::join!(
+                registration.run(&server, &*store, moved_to),
+                loops,
+                follows,
+                server.disconnect_removed_nodes()
+            );
         }
     }
 

@@ -2,12 +2,13 @@
 //!
 //! # Invariants
 //! - The CA files are read for each certificate, so a new CA takes effect at once.
-//! - A certificate has the requested names, key and usages, and nothing else of the request.
+//! - A certificate has the names and the key of the parsed request that the approver saw, and nothing else of it.
 //! - It expires no later than the CA.
 //!
 //! Source: k8s.io/kubernetes `pkg/controller/certificates/authority`; Go `crypto/x509` (`CreateCertificate`).
 
 use std::fs;
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,16 +16,14 @@ use std::time::Duration;
 use async_trait::async_trait;
 use keelson_apiserver::server::{Ambient, Server};
 use keelson_controllers::signing::{ClusterSigner, SigningRequest};
-use keelson_kinds::validate::is_signed;
+use keelson_kinds::csr::{CertificateRequest, SubjectAltNames};
 use keelson_schema::special::time::{self, Instant, Precision};
 use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, SigningKey};
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 use serde_json::Value;
-use x509_parser::certification_request::X509CertificationRequest;
-use x509_parser::extensions::{GeneralName, ParsedExtension};
+use x509_parser::extensions::ParsedExtension;
 use x509_parser::prelude::{FromDer, X509Certificate};
-use x509_parser::x509::X509Name;
 use yasna::models::ObjectIdentifier;
 use yasna::{DERWriter, Tag, construct_der};
 
@@ -35,19 +34,6 @@ const BACKDATED: i64 = 300;
 /// Lifetimes below this are not reduced by the backdating.
 const SHORT: Duration = Duration::from_secs(8 * 3600);
 const ECDSA_WITH_SHA256: &[u64] = &[1, 2, 840, 10045, 4, 3, 2];
-
-/// The subject attributes that are copied, in order; others are dropped, since some grant privileges.
-const SUBJECT: [&[u64]; 9] = [
-    &[2, 5, 4, 6],
-    &[2, 5, 4, 10],
-    &[2, 5, 4, 11],
-    &[2, 5, 4, 7],
-    &[2, 5, 4, 8],
-    &[2, 5, 4, 9],
-    &[2, 5, 4, 17],
-    &[2, 5, 4, 3],
-    &[2, 5, 4, 5],
-];
 
 /// Usages of a key, and their bits from the left.
 const KEY_USAGES: [(&str, u8); 10] = [
@@ -131,10 +117,8 @@ fn signed(
     if !key.is_compatible(&PKCS_ECDSA_P256_SHA256) {
         return Err("unsupported CA key: only ECDSA P-256 can sign".to_owned());
     }
-    let (_, request) = X509CertificationRequest::from_der(wanted.request)
-        .map_err(|error| format!("unable to parse certificate request: {error}"))?;
-    // The same check as in the API's validation.
-    if !is_signed(&request) {
+    let request = wanted.request;
+    if !request.is_signed {
         return Err("unable to verify certificate request signature".to_owned());
     }
     let (_, issuer) = X509Certificate::from_der(authority).map_err(|error| error.to_string())?;
@@ -147,7 +131,7 @@ fn signed(
     let lifetime = i64::try_from(wanted.lifetime.as_secs()).unwrap_or(i64::MAX);
     let lifetime = if wanted.lifetime < SHORT { lifetime } else { lifetime - BACKDATED };
     let validity = [now - BACKDATED, now.saturating_add(lifetime).min(end)];
-    let extensions = extensions(wanted, &request, &issuer)?;
+    let extensions = extensions(wanted, &issuer)?;
     let body = construct_der(|writer| {
         writer.write_sequence(|writer| {
             writer.next().write_tagged(Tag::context(0), |writer| writer.write_u8(2));
@@ -157,8 +141,8 @@ fn signed(
             writer.next().write_sequence(|writer| {
                 validity.iter().for_each(|time| writer.next().write_der(&instant(*time)));
             });
-            subject(writer.next(), &request.certification_request_info.subject);
-            writer.next().write_der(request.certification_request_info.subject_pki.raw);
+            subject(writer.next(), request);
+            writer.next().write_der(&request.key_info);
             writer.next().write_tagged(Tag::context(3), |writer| {
                 writer.write_sequence(|writer| {
                     extensions.iter().for_each(|extension| writer.next().write_der(extension));
@@ -194,23 +178,31 @@ fn instant(seconds: i64) -> Vec<u8> {
     [&[tag, length], digits.as_bytes()].concat()
 }
 
+/// The attributes that the subject has, each by its number below 2.5.4, in the order in which they are written.
+fn attributes(request: &CertificateRequest) -> impl Iterator<Item = (u64, &[String])> {
+    let CertificateRequest { common_name, organizations, details, .. } = request;
+    let all: [(u64, &[String]); 9] = [
+        (6, &details.countries),
+        (10, organizations),
+        (11, &details.units),
+        (7, &details.localities),
+        (8, &details.provinces),
+        (9, &details.streets),
+        (17, &details.postal_codes),
+        (3, if common_name.is_empty() { &[] } else { std::slice::from_ref(common_name) }),
+        (5, details.serial_number.as_slice()),
+    ];
+    all.into_iter().filter(|(_, values)| !values.is_empty())
+}
+
 /// Writes all values of an attribute as one set, so that a user can have several groups.
-fn subject(writer: DERWriter<'_>, name: &X509Name<'_>) {
+fn subject(writer: DERWriter<'_>, request: &CertificateRequest) {
     writer.write_sequence(|writer| {
-        for part in SUBJECT {
-            let text = oid(part).to_string();
-            let values: Vec<&str> = name
-                .iter_attributes()
-                .filter(|attribute| attribute.attr_type().to_id_string() == text)
-                .filter_map(|attribute| attribute.as_str().ok())
-                .collect();
-            if values.is_empty() {
-                continue;
-            }
+        for (number, values) in attributes(request) {
             writer.next().write_set_of(|writer| {
                 for value in values {
                     writer.next().write_sequence(|writer| {
-                        writer.next().write_oid(&oid(part));
+                        writer.next().write_oid(&oid(&[2, 5, 4, number]));
                         writer.next().write_utf8_string(value);
                     });
                 }
@@ -219,11 +211,7 @@ fn subject(writer: DERWriter<'_>, name: &X509Name<'_>) {
     });
 }
 
-fn extensions(
-    wanted: &SigningRequest<'_>,
-    request: &X509CertificationRequest<'_>,
-    issuer: &X509Certificate<'_>,
-) -> Result<Vec<Vec<u8>>, String> {
+fn extensions(wanted: &SigningRequest<'_>, issuer: &X509Certificate<'_>) -> Result<Vec<Vec<u8>>, String> {
     let is_known = |usage: &&String| {
         !KEY_USAGES.iter().any(|(name, _)| name == usage)
             && !EXTENDED_KEY_USAGES.iter().any(|(name, _)| name == usage)
@@ -270,38 +258,36 @@ fn extensions(
         });
         all.push(extension(&[2, 5, 29, 35], false, &value));
     }
-    let names = names(request);
+    let names = names(&wanted.request.names);
     if !names.is_empty() {
         let value = construct_der(|writer| {
             writer.write_sequence(|writer| {
                 for (tag, name) in names {
-                    writer.next().write_tagged_implicit(Tag::context(tag), |writer| writer.write_bytes(name));
+                    writer
+                        .next()
+                        .write_tagged_implicit(Tag::context(tag), |writer| writer.write_bytes(&name));
                 }
             });
         });
-        let is_nameless = request.certification_request_info.subject.iter_attributes().next().is_none();
+        let is_nameless = attributes(wanted.request).next().is_none();
         all.push(extension(&[2, 5, 29, 17], is_nameless, &value));
     }
     Ok(all)
 }
 
 /// The requested subject alternative names with their tags, in the order DNS, email, IP, URI.
-fn names<'a>(request: &'a X509CertificationRequest<'a>) -> Vec<(u64, &'a [u8])> {
-    let extensions = request.requested_extensions().into_iter().flatten();
-    let requested = extensions.filter_map(|extension| match extension {
-        ParsedExtension::SubjectAlternativeName(names) => Some(&names.general_names),
-        _ => None,
+fn names(names: &SubjectAltNames) -> Vec<(u64, Vec<u8>)> {
+    let text = |tag: u64| move |name: &String| (tag, name.as_bytes().to_vec());
+    let addresses = names.addresses.iter().map(|address| match address {
+        IpAddr::V4(address) => (7, address.octets().to_vec()),
+        IpAddr::V6(address) => (7, address.octets().to_vec()),
     });
-    let known = |name: &GeneralName<'a>| match *name {
-        GeneralName::DNSName(name) => Some((0, 2, name.as_bytes())),
-        GeneralName::RFC822Name(name) => Some((1, 1, name.as_bytes())),
-        GeneralName::IPAddress(address) => Some((2, 7, address)),
-        GeneralName::URI(link) => Some((3, 6, link.as_bytes())),
-        _ => None,
-    };
-    let mut found: Vec<(u8, u64, &[u8])> = requested.flatten().filter_map(known).collect();
-    found.sort_by_key(|(order, ..)| *order);
-    found.into_iter().map(|(_, tag, name)| (tag, name)).collect()
+    let hosts = names.hosts.iter().map(text(2));
+    hosts
+        .chain(names.emails.iter().map(text(1)))
+        .chain(addresses)
+        .chain(names.uris.iter().map(text(6)))
+        .collect()
 }
 
 fn extension(id: &[u64], is_critical: bool, value: &[u8]) -> Vec<u8> {
@@ -317,6 +303,10 @@ fn extension(id: &[u64], is_critical: bool, value: &[u8]) -> Vec<u8> {
 }
 
 #[cfg(test)]
+#[path = "signer_identity_test.rs"]
+mod identity_test;
+
+#[cfg(test)]
 mod tests {
     use rcgen::{CertificateParams, DnType};
 
@@ -325,7 +315,7 @@ mod tests {
 
     const NOW: i64 = 1_800_000_000;
 
-    fn request(name: &str, hosts: &[&str]) -> Vec<u8> {
+    fn request(name: &str, hosts: &[&str]) -> CertificateRequest {
         let mut params =
             CertificateParams::new(hosts.iter().map(|host| (*host).to_owned()).collect::<Vec<_>>()).unwrap();
         params.distinguished_name = rcgen::DistinguishedName::new();
@@ -334,7 +324,7 @@ mod tests {
         // By this a client could give itself an id.
         params.distinguished_name.push(DnType::CustomDnType(vec![1, 3, 6, 1, 4, 1, 57683, 2]), "uid");
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).unwrap();
-        params.serialize_request(&key).unwrap().der().to_vec()
+        CertificateRequest::read(params.serialize_request(&key).unwrap().pem().unwrap().as_bytes()).unwrap()
     }
 
     #[test]

@@ -5,7 +5,7 @@
 //! - A token goes to a private file and to a terminal, never to the log.
 
 use std::io::{IsTerminal as _, Write as _};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,10 @@ use keelson_client::Client;
 use keelson_controlplane::ambient::SystemClock;
 use keelson_controlplane::components::{CLUSTER_CIDR, Components};
 use keelson_edge::clock;
-use keelson_join::{Approver, ClusterInfo, Error, Role, Token, files, nodes, tokens};
+use keelson_edge::tls::PeerIdentity;
+use keelson_join::{Approver, ClusterInfo, Error, Role, Token, files, nodes, publish_server_names, tokens};
+use rustls_pki_types::CertificateDer;
+use rustls_pki_types::pem::PemObject as _;
 
 use super::Api;
 use crate::config::EffectiveConfig;
@@ -28,6 +31,8 @@ use crate::join::members::Members;
 const PUBLISHED_EVERY: Duration = Duration::from_secs(24 * 3600);
 const RETRY_DELAY: Duration = Duration::from_secs(10);
 const RETRY_MAX: Duration = Duration::from_secs(3600);
+/// The time between looks at this machine's addresses.
+const NAMES_POLL: Duration = Duration::from_secs(10);
 /// The time between looks for the Node of this server's agent.
 const NODE_POLL: Duration = Duration::from_secs(1);
 /// The uses of the first server token: with two more servers a cluster survives the loss of one.
@@ -40,26 +45,24 @@ impl Api {
         let Some(member) = &api.join.member else { return };
         let components = Components::in_process(&self.control_plane);
         let (client, address) = (components.admin_client(), self.advertised);
+        let member_id = state.options.member_id;
         if let Some(node) = &api.node.real {
-            self.tasks.push(tokio::spawn(label_node(
-                client.clone(),
-                node.name.clone(),
-                state.options.member_id,
-            )));
+            self.tasks.push(tokio::spawn(label_node(client.clone(), node.name.clone(), member_id)));
         }
         let folder = Folder(config.member.data_dir.clone());
         if member.is_new
-            && let Err(error) = found(&components, &folder, api, address).await
+            && let Err(error) = found(&components, &folder, api, address, member_id).await
         {
             tracing::warn!(%error, remedy = error.remedy(), "cannot make the first tokens; the next start tries again");
         }
-        if api.join.is_disabled {
-            return;
-        }
+        self.tasks.push(tokio::spawn(keep_names_published(client.clone(), api.clone(), member_id)));
         let signer = self.control_plane.signer(String::new(), api.certificates.join("peer-ca.crt"));
         let members = Members { state: state.clone(), certificates: api.certificates.clone(), signer };
         let (approver, api) = (Approver::new(client, crate::join::clock(), Arc::new(members)), api.clone());
         self.tasks.push(tokio::spawn(async move {
+            if api.join.is_disabled {
+                return approver.passive().run().await;
+            }
             future::join(approver.run(), keep_published(&components, &api, address)).await;
         }));
     }
@@ -71,8 +74,11 @@ async fn found(
     folder: &Folder,
     api: &ApiServer,
     address: SocketAddr,
+    member: u64,
 ) -> Result<(), Error> {
     if !api.join.is_disabled {
+        let published = publish_server_names(&components.admin_client(), member, &own_names(api)).await;
+        published.map_err(Error::api("publish this server's names"))?;
         publish(components, api, address).await?;
         welcome(folder, api, &first_tokens(&components.admin_client(), folder, address).await?);
     }
@@ -91,6 +97,43 @@ async fn keep_published(components: &Components, api: &ApiServer, mut address: S
         retry = if published.is_ok() { RETRY_DELAY } else { RETRY_MAX.min(retry * 2) };
         clock::within(pause, moves.changed()).await;
     }
+}
+
+/// Keeps workers from getting certificates for this server's names; never returns.
+async fn keep_names_published(client: Client, mut api: ApiServer, member: u64) {
+    let moves = crate::quorum::address::subscribe();
+    let mut published = Vec::new();
+    loop {
+        api.advertised = moves.borrow().or(api.advertised);
+        let names = own_names(&api);
+        if names != published {
+            match publish_server_names(&client, member, &names).await {
+                Ok(()) => published = names,
+                Err(error) => tracing::warn!(%error, "cannot publish this server's names; retrying"),
+            }
+        }
+        clock::sleep(NAMES_POLL).await;
+    }
+}
+
+/// All the names and addresses under which clients may expect this server.
+fn own_names(api: &ApiServer) -> Vec<String> {
+    let mut names = super::names(api);
+    // A server at one address leaves the machine's others to a worker.
+    if !api.address.is_unspecified() {
+        let own = [Some(api.address), api.advertised];
+        names.retain(|name| name.parse().ok().is_none_or(|address| own.contains(&Some(address))));
+    }
+    if let Some(host) = &api.serving.external_host {
+        let without_port = host.rsplit_once(':').filter(|_| host.parse::<IpAddr>().is_err());
+        names.push(without_port.map_or(host.as_str(), |(host, _)| host.trim_matches(['[', ']'])).to_owned());
+    }
+    for named in &api.serving.named_certificates {
+        let shown =
+            CertificateDer::from_pem_file(&named.cert_file).ok().as_ref().and_then(PeerIdentity::parse);
+        names.extend(named.names.iter().cloned().chain(shown.unwrap_or_default().dns_names));
+    }
+    names
 }
 
 async fn publish(components: &Components, api: &ApiServer, address: SocketAddr) -> Result<(), Error> {

@@ -29,7 +29,7 @@ use keelson_apiserver::store::Store;
 use keelson_apiserver::store::remote::EventsApart;
 use keelson_controlplane::bootstrap::Bootstrap;
 use keelson_controlplane::certificates::{self, Certificates};
-use keelson_controlplane::components::ConfigurationFile;
+use keelson_controlplane::components::{Components, ConfigurationFile};
 use keelson_controlplane::dialer::ClusterDialer;
 use keelson_controlplane::registration::Registration;
 use keelson_controlplane::serve::{ControlPlane, Settings};
@@ -221,7 +221,8 @@ impl Port {
             if let Some(node) = &self.config.node.real {
                 real_node::start(&control_plane, &self.config, node, &kubeconfig).await?;
             }
-            tokio::spawn(renew(self.config, kubeconfig, lifecycle::reload_requests()));
+            let admin = Components::in_process(&control_plane).admin_client();
+            tokio::spawn(renew(admin, self.config, kubeconfig, lifecycle::reload_requests()));
         }
         let tasks = vec![tokio::spawn(control_plane.run_background())];
         Ok(Api { control_plane, server, advertised, tasks, audit, components: clients, shutdown_delay })
@@ -475,6 +476,7 @@ async fn reload_at_hangup(tls: Arc<ServerTls>) {
 /// Renews certificates that are due, checking daily and at each SIGHUP, and follows a move of the machine with the kubeconfig and
 /// the node's certificates. The listener reloads changed files by itself.
 async fn renew(
+    admin: keelson_client::Client,
     mut config: ApiServer,
     mut kubeconfig: welcome::Kubeconfig,
     mut hangups: watch::Receiver<u64>,
@@ -500,7 +502,7 @@ async fn renew(
                     .node
                     .real
                     .as_ref()
-                    .map(|node| real_node::send_credentials(&config, node, &kubeconfig));
+                    .map(|node| real_node::send_credentials(&admin, &config, node, &kubeconfig));
                 if let Some(Err(error)) = sent {
                     tracing::error!(%error, remedy = error.remedy(), "cannot renew the node's certificates");
                 }

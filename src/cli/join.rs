@@ -42,7 +42,7 @@ pub(super) fn tree() -> Command {
         .after_help(
             "A server's token takes the flags of keelson server. A worker's takes those of keelson agent, and needs root.\n\n\
              The command stays in the foreground. Repeat it to finish a join that was interrupted, and for every later start: a \
-             machine that has joined does not use the token again.\n\nExample:\n  keelson join keelson1.server.... \
+             machine that has joined uses the token again only if it was removed or its certificate has expired.\n\nExample:\n  keelson join keelson1.server.... \
              --data-dir=/var/lib/keelson\n  sudo keelson join --token-file=worker-token --node-labels=disk=ssd",
         )
 }

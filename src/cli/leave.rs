@@ -28,7 +28,7 @@ pub(super) fn tree() -> Command {
                 .value_parser(config::agent::absolute)
                 .help("Root directory of this machine's node agent [default: /var/lib/keelson-agent]"),
             switch("reset", "Also remove this machine's data, keys and images").conflicts_with("name"),
-            switch("force", "Go on if pods are left after --timeout"),
+            switch("force", "Go on if pods are left after --timeout; revoke the certificates of a NAME that the cluster no longer knows"),
             Arg::new("timeout")
                 .long("timeout")
                 .value_name("DURATION")

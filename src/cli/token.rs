@@ -31,7 +31,7 @@ pub(super) fn tree() -> Command {
             flag(
                 "uses",
                 "NUMBER",
-                "Number of machines that it admits; 0 for any [default: 0; with --server 1]",
+                "Number of machines that it admits; 0 for any [default: 0; with --server or --replace 1]",
             )
             .value_parser(value_parser!(u32)),
             flag(
@@ -42,6 +42,8 @@ pub(super) fn tree() -> Command {
             .value_delimiter(',')
             .action(ArgAction::Append)
             .value_parser(check_address),
+            flag("replace", "NODE", "Let a new machine take over this worker's Node while it is not Ready")
+                .conflicts_with("server"),
             flag("description", "TEXT", "Note that keelson token list shows"),
         ])
         .after_help("Example:\n  keelson token create --ttl=1h\n  keelson token create --server --uses=2");
@@ -109,9 +111,11 @@ pub(super) fn run(matches: &ArgMatches) -> ExitCode {
 
 async fn create(admin: &Admin, matches: &ArgMatches) -> Result<String, Error> {
     let defaults = tokens::Options::new(if matches.get_flag("server") { Role::Server } else { Role::Worker });
+    let replaces = matches.get_one::<String>("replace").cloned();
     let options = tokens::Options {
         ttl: matches.get_one("ttl").copied().unwrap_or(defaults.ttl),
-        uses: matches.get_one("uses").copied().unwrap_or(defaults.uses),
+        uses: matches.get_one("uses").copied().unwrap_or(if replaces.is_some() { 1 } else { defaults.uses }),
+        replaces,
         description: matches.get_one::<String>("description").cloned().unwrap_or_default(),
         ..defaults
     };

@@ -1,4 +1,4 @@
-//! `keelson leave`: a machine's pods, Node, Lease and membership go, in this order.
+//! `keelson leave`: a machine's pods, node certificates, Node, Lease and membership go, in this order.
 //!
 //! # Invariants
 //! - The last server does not leave.
@@ -111,7 +111,7 @@ impl Leave {
         let client = Admin::of_folder(folder)?.client;
         let found = async {
             match &self.name {
-                Some(name) => find(&client, &members, name).await,
+                Some(name) => find(&client, &members, name, self.forces).await,
                 None => Ok((Some(identity.member), nodes::of_server(&client, identity.member).await?)),
             }
         };
@@ -124,7 +124,9 @@ impl Leave {
         }
         for name in &node_names {
             self.drain(&client, name, tell).await?;
-            if nodes::delete(&client, name).await? {
+            let had_node = nodes::delete(&client, name).await?;
+            tell(&format!("revoked the certificates of the node {name}"));
+            if had_node {
                 tell(&format!("deleted the node {name}"));
             }
         }
@@ -212,8 +214,13 @@ async fn awaiting<T>(what: &str, tell: &dyn Fn(&str), step: impl Future<Output =
     }
 }
 
-/// The member and the Nodes of the machine that `name` stands for.
-async fn find(client: &Client, members: &[Peer], name: &str) -> Result<(Option<u64>, Vec<String>), Error> {
+/// The member and the Nodes of the machine that `name` stands for. With `forces`, an unknown name is a former worker's.
+async fn find(
+    client: &Client,
+    members: &[Peer],
+    name: &str,
+    forces: bool,
+) -> Result<(Option<u64>, Vec<String>), Error> {
     let node = nodes::look_up(client, name).await?;
     let of_node = node.flatten().filter(|id| members.iter().any(|member| member.id == *id));
     match named(members, name)?.or(of_node) {
@@ -225,10 +232,12 @@ async fn find(client: &Client, members: &[Peer], name: &str) -> Result<(Option<u
             ),
         )),
         Some(id) => Ok((Some(id), nodes::of_server(client, id).await?)),
-        None if node.is_some() => Ok((None, vec![name.to_owned()])),
+        None if node.is_some() || forces || nodes::has_joined(client, name).await? => {
+            Ok((None, vec![name.to_owned()]))
+        }
         None => Err(Error::new(
             format!("the cluster has no server and no node named {name}"),
-            "keelson status lists the servers, and kubectl get nodes the nodes",
+            "keelson status lists the servers, and kubectl get nodes the nodes; --force revokes the certificates of a former node",
         )),
     }
 }

@@ -18,6 +18,7 @@ use keelson_controllers::signing::{ClusterSigner as _, SigningRequest};
 use keelson_controlplane::certificates::{self, AUTHORITY_FILES};
 use keelson_controlplane::signer::Signer;
 use keelson_join::{Candidate, Error, Refusal, Servers};
+use keelson_kinds::csr::CertificateRequest;
 use keelson_raftstore::consensus::{MemberError, NewMember};
 
 use crate::config::url::Url;
@@ -86,12 +87,11 @@ impl Servers for Members {
         }
     }
 
-    fn hosts(&self) -> Vec<String> {
-        let mut hosts = Vec::new();
+    fn hosts(&self) -> BTreeMap<u64, Vec<String>> {
+        let mut hosts = BTreeMap::new();
         for member in members::list(&self.state) {
             let urls = member.peer_ur_ls.iter().filter_map(|url| Url::parse(url).ok());
-            hosts.extend(urls.map(|url| url.host().to_owned()));
-            hosts.push(member.name);
+            hosts.insert(member.id, urls.map(|url| url.host().to_owned()).chain([member.name]).collect());
         }
         hosts
     }
@@ -106,7 +106,7 @@ impl Servers for Members {
         AUTHORITY_FILES.into_iter().map(read).collect()
     }
 
-    fn sign(&self, request: &[u8], usages: &[String]) -> Result<String, String> {
+    fn sign(&self, request: &CertificateRequest, usages: &[String]) -> Result<String, String> {
         self.signer.sign_certificate(&SigningRequest { request, usages, lifetime: certificates::LIFETIME })
     }
 }

@@ -11,6 +11,7 @@ use http::Method;
 use keelson_controlplane::{certificates, machine};
 use keelson_edge::clock;
 use keelson_edge::tls::{ClientTls, TlsSettings};
+use rcgen::KeyPair;
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
 use serde_json::{Value, json};
@@ -26,15 +27,15 @@ const SECRETS: &str = "/api/v1/namespaces/default/secrets";
 const PATIENT: &str = "--join-timeout=10m";
 
 /// Servers that each have the folder and the log of their name, and keep their ports.
-struct Machines {
+pub(crate) struct Machines {
     running: BTreeMap<&'static str, Running>,
-    ports: BTreeMap<&'static str, [u16; 2]>,
+    pub(crate) ports: BTreeMap<&'static str, [u16; 2]>,
     program: Program,
 }
 
 impl Machines {
     /// A cluster of the server `m1`.
-    fn new() -> Machines {
+    pub(crate) fn new() -> Machines {
         let mut machines =
             Machines { running: BTreeMap::new(), ports: BTreeMap::new(), program: Program::new() };
         machines.begin("m1", &["server"]);
@@ -42,11 +43,11 @@ impl Machines {
         machines
     }
 
-    fn path(&self, name: &str) -> PathBuf {
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.program.folder().join(name)
     }
 
-    fn read(&self, name: &str) -> String {
+    pub(crate) fn read(&self, name: &str) -> String {
         fs::read_to_string(self.path(name)).unwrap_or_default()
     }
 
@@ -58,7 +59,7 @@ impl Machines {
     }
 
     /// Starts a server, with an empty log.
-    fn begin(&mut self, name: &'static str, command: &[&str]) {
+    pub(crate) fn begin(&mut self, name: &'static str, command: &[&str]) {
         self.running.remove(name);
         drop(fs::remove_file(self.path(&format!("{name}.log"))));
         let flags = format!("{} --log-outputs={name}.log", self.flags(name));
@@ -67,12 +68,15 @@ impl Machines {
     }
 
     #[track_caller]
-    fn wait_until_ready(&self, name: &str) {
-        eventually(|| {
-            let log = self.read(&format!("{name}.log"));
+    pub(crate) fn wait_until_ready(&self, name: &str) {
+        let path = self.path(&format!("{name}.log"));
+        let is_ready = move || {
+            let log = fs::read_to_string(&path).unwrap_or_default();
             assert!(!log.contains("failed to start"), "{log}");
             if log.contains(READY) { Ok(()) } else { Err(log) }
-        });
+        };
+        // The wait has a runtime, and so may the caller.
+        std::thread::spawn(|| eventually(is_ready)).join().expect("a ready server");
     }
 
     /// Waits until the server `asked` reports a quorum with these roles.
@@ -93,7 +97,7 @@ impl Machines {
 
     /// The output of a command that succeeds.
     #[track_caller]
-    fn run(&self, line: &str) -> String {
+    pub(crate) fn run(&self, line: &str) -> String {
         let outcome = self.program.keelson(&line.split(' ').collect::<Vec<_>>());
         assert_eq!(outcome.code, Some(0), "{line}: {outcome:?}");
         outcome.stdout.trim().to_owned()
@@ -101,7 +105,7 @@ impl Machines {
 
     /// Checks that a command fails with these words and a remedy.
     #[track_caller]
-    fn refuses(&self, line: &str, words: &str) {
+    pub(crate) fn refuses(&self, line: &str, words: &str) {
         let outcome = self.program.keelson(&line.split(' ').collect::<Vec<_>>());
         let is_advised = outcome.stderr.contains("help: ") || outcome.stderr.contains("remedy");
         assert!(outcome.code.is_some_and(|code| code != 0) && is_advised, "{line}: {outcome:?}");
@@ -204,6 +208,24 @@ fn a_join_that_was_interrupted_at_any_step_is_finished_with_the_same_token() {
     // The only voter leaves, by a command on the learner.
     machines.run("leave m1 --data-dir=m2");
     machines.expect("m2", "m2=voter");
+}
+
+#[test]
+fn a_server_joins_with_a_stored_key_on_p_384_and_another_key_is_named() {
+    let mut machines = Machines::new();
+    let token = machines.run("token create --server --data-dir=m1");
+    let folder = machines.path("m2/certificates");
+    fs::create_dir_all(&folder).unwrap();
+    let store = |algorithm| {
+        fs::write(folder.join("join.key"), KeyPair::generate_for(algorithm).unwrap().serialize_pem())
+    };
+    store(&rcgen::PKCS_ED25519).unwrap();
+    let line = machines.join_only("m2", &token);
+    machines.refuses(&line, "the server's key is not an ECDSA key on P-256 or P-384");
+    store(&rcgen::PKCS_ECDSA_P384_SHA384).unwrap();
+    machines.begin("m2", &["join", &token, PATIENT]);
+    machines.wait_until_ready("m2");
+    machines.expect("m1", "m1=voter m2=learner");
 }
 
 #[test]

@@ -12,4 +12,5 @@ mod refusals;
 mod running;
 mod scheduler;
 mod secrets;
+mod trust;
 mod up;

@@ -136,6 +136,7 @@ impl Server {
             roles: Roles::new(schema, Arc::clone(&store)),
             authorizers: RwLock::new(Authorizer::defaults().into()),
             authenticator: Authenticator::new(Settings::default()),
+            node_connections: Default::default(),
         };
         let definitions = CrdRegistry::new(schema, Arc::clone(&store));
         let terms = Arc::new(Terms::new(&catalog));

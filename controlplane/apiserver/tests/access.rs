@@ -217,7 +217,9 @@ const REQUESTS: &str = "/apis/certificates.k8s.io/v1/namespaces/default/podcerti
 async fn issuing_a_pod_certificate_needs_the_sign_permission() {
     let store = Arc::new(Memory::default());
     let server = cluster(&store).await;
-    let stub = CertificateParams::default().serialize_request(&KeyPair::generate().unwrap()).unwrap();
+    let stub = CertificateParams::default()
+        .serialize_request(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap())
+        .unwrap();
     let stub: String = stub.pem().unwrap().lines().filter(|line| !line.starts_with('-')).collect();
     let request = json!({ "apiVersion": "certificates.k8s.io/v1", "kind": "PodCertificateRequest",
         "metadata": { "name": "a" }, "spec": { "signerName": "example.com/signer", "podName": "p", "podUID": "1",

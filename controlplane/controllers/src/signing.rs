@@ -4,14 +4,15 @@
 //! - Controllers never see a key.
 
 use async_trait::async_trait;
+use keelson_kinds::csr::CertificateRequest;
 use serde_json::Value;
 use std::time::Duration;
 
 /// The parameters of a certificate to issue.
 #[derive(Clone, Copy, Debug)]
 pub struct SigningRequest<'a> {
-    /// The request for it (PKCS #10), DER.
-    pub request: &'a [u8],
+    /// The request, as it was checked.
+    pub request: &'a CertificateRequest,
     /// Key usages, by their Kubernetes names.
     pub usages: &'a [String],
     pub lifetime: Duration,

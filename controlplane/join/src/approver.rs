@@ -3,17 +3,16 @@
 //! | request | approved if |
 //! |---|---|
 //! | a server's | its token is a valid server token with a use left, and the store has added the member |
-//! | a node's first client certificate | its token is a valid worker token with a use left, and the name is no server's, no Ready node's and not just given to another machine |
-//! | a node's serving certificate | the node asks itself, for its name and the addresses of its Node, and none is an API server's or another Node's |
+//! | a node's first client certificate | its token is a valid worker token with a use left, and the name is free: not just given to another machine, and no Node's unless that is this machine's, or the token is to replace it |
+//! | a node's serving certificate | the node asks itself, for its name and the addresses of its Node, and none is a server's, a Service's, a pod's or another Node's |
 //!
-//! Upstream's approver renews client certificates, and its signer signs for nodes.
+//! Upstream's approver renews client certificates, and its signer signs for nodes. The new key of a renewal is recorded here.
 //!
 //! # Invariants
 //! - Every server runs one, without an election: each step can be repeated, and verdicts are written under the resource version.
 //! - The keys are sealed only after this approver's own checks. An approval by somebody else hands over nothing.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,13 +25,14 @@ use keelson_client::{
     ApiError, Client, Clock, Event, IgnoreNotFound as _, Informers, Resource, Selection, Timestamp, WorkQueue,
 };
 use keelson_kinds::csr::CertificateRequest;
+use keelson_kinds::node_keys::KEY_EXTRA;
 use serde_json::{Value, json};
 
 use crate::csr::{self, NODE_CLIENT, NODE_SERVING, REMEDY_SEPARATOR, REQUESTS, SERVER, condition};
 use crate::discovery::new_token;
+use crate::node_keys::NodeKeys;
 use crate::server::{Parcel, USER_PREFIX};
-use crate::x509::{Names, Requested};
-use crate::{Error, Role, nodes, seal, tokens, transport};
+use crate::{Error, Pin, Role, nodes, seal, serving_names, tokens};
 
 const WORKERS: usize = 5;
 /// The time until a pending request is looked at again: of a machine that joins, and for a serving certificate.
@@ -75,8 +75,8 @@ pub trait Servers: Send + Sync {
     /// Makes a candidate a learner of the store, unless it is one; returns the cluster's ID.
     async fn add(&self, candidate: &Candidate) -> Result<u64, Refusal>;
 
-    /// The names and addresses of all members, running or not.
-    fn hosts(&self) -> Vec<String>;
+    /// The names and addresses of all members, running or not, by their IDs.
+    fn hosts(&self) -> BTreeMap<u64, Vec<String>>;
 
     /// The certificates and keys of the CAs, by file name.
     ///
@@ -84,11 +84,11 @@ pub trait Servers: Send + Sync {
     /// One cannot be read.
     fn authorities(&self) -> Result<BTreeMap<String, String>, String>;
 
-    /// Signs a request, DER, with the CA of the store's peers; returns PEM.
+    /// Signs a request with the CA of the store's peers; returns PEM.
     ///
     /// # Errors
     /// The request or the CA is invalid.
-    fn sign(&self, request: &[u8], usages: &[String]) -> Result<String, String>;
+    fn sign(&self, request: &CertificateRequest, usages: &[String]) -> Result<String, String>;
 }
 
 /// The controller for machines that join and leave.
@@ -97,6 +97,7 @@ pub struct Approver {
     clock: Arc<dyn Clock>,
     servers: Arc<dyn Servers>,
     queue: Arc<WorkQueue<Work>>,
+    decides: bool,
 }
 
 /// An object to look at, by its name.
@@ -109,7 +110,8 @@ enum Work {
 /// A parsed request and its sender.
 struct Pending<'a> {
     subject: CertificateRequest,
-    requested: Requested,
+    /// The hash of the request's key.
+    pin: Pin,
     user: &'a str,
     usages: Vec<String>,
     /// The ID and role of the sender's token, if it is one of `keelson token`.
@@ -119,7 +121,19 @@ struct Pending<'a> {
 impl Approver {
     /// `client` acts as an administrator.
     pub fn new(client: Client, clock: Arc<dyn Clock>, servers: Arc<dyn Servers>) -> Approver {
-        Approver { client, queue: Arc::new(WorkQueue::new(Arc::clone(&clock))), clock, servers }
+        Approver {
+            client,
+            queue: Arc::new(WorkQueue::new(Arc::clone(&clock))),
+            clock,
+            servers,
+            decides: true,
+        }
+    }
+
+    /// The same for `--disable-join`: it decides nothing, and only records the keys of renewals.
+    #[must_use]
+    pub fn passive(self) -> Approver {
+        Approver { decides: false, ..self }
     }
 
     /// Never returns.
@@ -137,7 +151,8 @@ impl Approver {
         let requests =
             ["certificates.k8s.io", "v1", "certificatesigningrequests", "CertificateSigningRequest"];
         let _requests = subscribe(requests, "", Work::Request);
-        let _nodes = subscribe(["", "v1", "nodes", "Node"], nodes::LEAVING, Work::LeavingNode);
+        let _nodes =
+            self.decides.then(|| subscribe(["", "v1", "nodes", "Node"], nodes::LEAVING, Work::LeavingNode));
         future::join(informers.run(), self.queue.run(WORKERS, |work| self.reconcile(work))).await;
     }
 
@@ -157,7 +172,13 @@ impl Approver {
             || has("Failed")
             || !request["status"]["certificate"].is_null()
             || (has("Approved") && signer != SERVER.name);
-        let Some(pending) = Pending::read(&request).filter(|_| !is_done) else { return Ok(()) };
+        let Some(pending) = Pending::read(&request) else { return Ok(()) };
+        if signer == NODE_CLIENT.name {
+            self.record_renewal(&request, &pending).await?;
+        }
+        if is_done || !self.decides {
+            return Ok(());
+        }
         let (verdict, retry) = match (signer, pending.token) {
             (signer, _) if signer == SERVER.name => (self.admit_server(&path, &pending).await, RETRY_JOIN),
             (signer, Some((id, _))) if signer == NODE_CLIENT.name => {
@@ -180,8 +201,8 @@ impl Approver {
                 Ok(())
             }
             Err(Refusal::Pending(why)) => {
-                let created = request["metadata"]["creationTimestamp"].as_str().and_then(Timestamp::parse);
-                let is_old = created.is_some_and(|at| self.clock.now().since(at) > SERVING_ABANDONED_AFTER);
+                let is_old =
+                    created(&request).is_some_and(|at| self.clock.now().since(at) > SERVING_ABANDONED_AFTER);
                 if !(is_old && signer == NODE_SERVING.name) {
                     self.queue.add_after(Work::Request(name), retry);
                 }
@@ -194,30 +215,48 @@ impl Approver {
         }
     }
 
+    /// Lets the key of a node's own request follow the key that sent it. It does not wait for the certificate, which the node may
+    /// use at once.
+    async fn record_renewal(&self, request: &Value, pending: &Pending<'_>) -> Result<(), ApiError> {
+        let node = pending.node().filter(|_| pending.user == pending.subject.common_name);
+        let requester = request["spec"]["extra"][KEY_EXTRA][0].as_str();
+        let (Some(node), Some(requester), Some(at)) = (node, requester, created(request)) else {
+            return Ok(());
+        };
+        let mut keys = NodeKeys::read(&self.client, node).await?;
+        keys.renew(requester, pending.pin, at);
+        keys.write(&self.client).await
+    }
+
     async fn admit_server(&self, path: &str, pending: &Pending<'_>) -> Result<(), Refusal> {
-        let Pending { subject, requested, .. } = pending;
+        let Pending { subject, pin, .. } = pending;
         let deny = |problem: &str| Refusal::Denied(Error::new(problem, new_token(Role::Server)));
         let (id, _) = pending.token.ok_or_else(|| deny("only a server token can add a server"))?;
         let is_https = |url: &&String| {
             url.parse::<Uri>().is_ok_and(|url| url.scheme_str() == Some("https") && url.port().is_some())
         };
         let name = subject.common_name.strip_prefix(USER_PREFIX).filter(|name| !name.is_empty());
-        let peer_url = requested.names.uris.first().filter(is_https);
-        let has_fit_key = seal::seal(b"", &requested.public_key, "").is_some();
-        let (Some(name), Some(peer_url), true) = (name, peer_url, has_fit_key) else {
-            return Err(deny("a server's request needs its name, an https peer URL and a P-256 key"));
-        };
-        let secret =
-            tokens::claim(&self.client, id, Role::Server, (requested.pin, name), self.clock.now()).await?;
+        let unfit = |problem: &str, remedy: &str| Refusal::Denied(Error::new(problem, remedy));
+        let name = name.ok_or_else(|| unfit("the server's request has no name", "give --name"))?;
+        let peer_url = subject.names.uris.first().filter(is_https).ok_or_else(|| {
+            unfit(
+                "the server's request has no https peer URL with a port",
+                "check --advertise-address and --peer-port",
+            )
+        })?;
+        if seal::seal(b"", &subject.public_key, "").is_none() {
+            let remedy = "remove certificates/join.key from its data folder, and join again";
+            return Err(unfit("the server's key is not an ECDSA key on P-256 or P-384", remedy));
+        }
+        let secret = tokens::claim(&self.client, id, Role::Server, (*pin, name), self.clock.now()).await?;
         let files = self.servers.authorities().map_err(Refusal::Pending)?;
         let usages: Vec<String> = SERVER.usages.iter().map(|usage| (*usage).to_owned()).collect();
-        let certificate = self.servers.sign(&subject.der, &usages).map_err(Refusal::Pending)?;
-        let candidate =
-            Candidate { id: requested.pin.number(), name: name.to_owned(), peer_url: peer_url.clone() };
+        let certificate = self.servers.sign(subject, &usages).map_err(Refusal::Pending)?;
+        let candidate = Candidate { id: pin.number(), name: name.to_owned(), peer_url: peer_url.clone() };
         let cluster = self.servers.add(&candidate).await?;
 
         let parcel = json!(Parcel { cluster, member: candidate.id, files }).to_string();
-        let sealed = seal::seal(parcel.as_bytes(), &requested.public_key, &secret);
+        let sealed = seal::seal(parcel.as_bytes(), &subject.public_key, &secret);
         let sealed = BASE64_STANDARD.encode(sealed.ok_or_else(|| deny("the keys cannot be sealed"))?);
         // If the object was replaced meanwhile, it gets keys that its sender cannot open, and a certificate for a key that it lacks.
         let mut request: Value = self.client.get(path).await?;
@@ -251,34 +290,47 @@ impl Approver {
                 "give another --hostname-override",
             ))
         })?;
-        let node = nodes::find(&self.client, name).await?.unwrap_or_default();
-        if nodes::member(&node).is_some() {
-            return Err(Refusal::Denied(Error::new(
-                format!("the node {name} is a server's"),
-                format!(
-                    "give this machine another name with --hostname-override, or run keelson leave {name} on a server"
-                ),
-            )));
-        }
-        if nodes::is_ready(&node) {
-            return Err(Refusal::Denied(Error::new(
-                format!("the node {name} exists and is Ready"),
-                format!(
-                    "give this machine another name with --hostname-override; to replace that node, stop it and wait until it \
-                     is NotReady, or run keelson leave {name} on a server"
-                ),
-            )));
-        }
-        tokens::claim(&self.client, id, Role::Worker, (pending.requested.pin, name), self.clock.now())
-            .await?;
-        if !nodes::reserve(&self.client, name, &pending.requested.pin.hex(), request, self.clock.now())
-            .await?
+        let mut keys = NodeKeys::read(&self.client, name).await?;
+        if !keys.has(pending.pin)
+            && let Some(node) = nodes::find(&self.client, name).await?
         {
+            self.check_replacement(name, &node, id).await?;
+            keys.revoke();
+        }
+        let now = self.clock.now();
+        tokens::claim(&self.client, id, Role::Worker, (pending.pin, name), now).await?;
+        if !nodes::reserve(&self.client, name, &pending.pin.hex(), request, now).await? {
             return Err(Refusal::Pending(format!("another machine has just joined under the name {name}")));
         }
+        if !keys.has(pending.pin) {
+            tokens::retire_uses(&self.client, name, Some(pending.pin)).await?;
+        }
+        keys.admit(pending.pin, now);
+        keys.write(&self.client).await?;
         self.add_condition(path, request, "Approved", "The worker token is valid.").await?;
         tracing::info!(node = name, token = id, "admitted a worker");
         Ok(())
+    }
+
+    /// Checks that a token may give the name of a Node to another machine, and with it the Secrets and volumes of its pods.
+    async fn check_replacement(&self, name: &str, node: &Value, token: &str) -> Result<(), Refusal> {
+        let replace = format!("join with the token of keelson token create --replace={name}");
+        let (state, remedy) = if nodes::member(node).is_some() {
+            ("is a server's", String::new())
+        } else if nodes::is_ready(node) {
+            ("exists and is Ready", format!("stop it, wait until it is NotReady, and {replace}, or "))
+        } else if !tokens::replaces(&self.client, token, name).await? {
+            ("exists and is another machine's", format!("{replace}, or "))
+        } else {
+            return Ok(());
+        };
+        Err(Refusal::Denied(Error::new(
+            format!("the node {name} {state}"),
+            format!(
+                "give this machine another name with --hostname-override; to replace that node, {remedy}run keelson leave {name} \
+                 on a server"
+            ),
+        )))
     }
 
     /// Denies nothing, since an administrator or another approver may know better.
@@ -291,15 +343,7 @@ impl Approver {
         let is_own = pending.user == pending.subject.common_name
             && pending.subject.kubelet_serving_error(&pending.usages).is_none();
         let Some(name) = pending.node().filter(|_| is_own) else { return Ok(()) };
-        let mut of_servers = self.servers.hosts();
-        let running = transport::endpoints(&self.client).await?;
-        of_servers.extend(running.iter().map(|server| server.ip().to_string()));
-        let service = self.client.find::<Value>("/api/v1/namespaces/default/services/kubernetes").await?;
-        of_servers
-            .extend(service.and_then(|service| Some(service["spec"]["clusterIP"].as_str()?.to_owned())));
-        let reported = nodes::reported_hosts(&self.client).await?;
-        check_serving_names(&pending.requested.names, name, &reported, &of_servers)
-            .map_err(Refusal::Pending)?;
+        serving_names::check(&self.client, &pending.subject.names, name, self.servers.hosts()).await?;
         self.add_condition(path, request, "Approved", "The names are those of the requesting node.").await?;
         Ok(())
     }
@@ -330,7 +374,7 @@ impl Pending<'_> {
         let user = spec["username"].as_str()?;
         let role = Role::ALL.into_iter().find(|role| texts("groups").any(|group| group == role.group()));
         Some(Pending {
-            requested: Requested::read(&subject.der)?,
+            pin: Pin::of_key(&subject.key_info),
             subject,
             user,
             usages: texts("usages").map(str::to_owned).collect(),
@@ -344,91 +388,6 @@ impl Pending<'_> {
     }
 }
 
-/// Checks that a serving certificate is the node's own. `reported` has the names and addresses of all Nodes, each after its Node.
-///
-/// A node chooses its name and reports its addresses, and the cluster's CA vouches for API servers, Services and other nodes too, so
-/// theirs are excluded.
-fn check_serving_names(
-    names: &Names,
-    node: &str,
-    reported: &[(String, String)],
-    of_servers: &[String],
-) -> Result<(), String> {
-    let reporters = |host: &str| -> Vec<&str> {
-        let same = reported.iter().filter(|(_, other)| is_same_host(host, other));
-        same.map(|(reporter, _)| reporter.as_str()).collect()
-    };
-    for host in &names.hosts {
-        if host != node {
-            return Err(format!("{host} is not the name of the node {node}"));
-        }
-        if is_reserved(host) {
-            return Err(format!("{host} could be the name of an API server or a Service"));
-        }
-    }
-    for address in &names.addresses {
-        if !reporters(&address.to_string()).contains(&node) {
-            return Err(format!("{address} is not an address of the Node {node}"));
-        }
-        if address.to_canonical().is_loopback() || address.to_canonical().is_unspecified() {
-            return Err(format!("{address} is an address of every machine"));
-        }
-    }
-    for host in names.hosts.iter().cloned().chain(names.addresses.iter().map(IpAddr::to_string)) {
-        if of_servers.iter().any(|other| is_same_host(&host, other)) {
-            return Err(format!("{host} is an address of an API server"));
-        }
-        if let Some(other) = reporters(&host).into_iter().find(|reporter| *reporter != node) {
-            return Err(format!("{host} is an address of the Node {other} too"));
-        }
-    }
-    Ok(())
-}
-
-/// Whether two names or addresses mean the same, however they are spelled.
-fn is_same_host(one: &str, other: &str) -> bool {
-    match (one.parse::<IpAddr>(), other.parse::<IpAddr>()) {
-        (Ok(one), Ok(other)) => one.to_canonical() == other.to_canonical(),
-        _ => one.eq_ignore_ascii_case(other),
-    }
-}
-
-/// Whether a host name is one under which clients reach an API server or a Service.
-pub(crate) fn is_reserved(host: &str) -> bool {
-    matches!(host, "localhost" | "kubernetes" | "kubernetes.default")
-        || host.split('.').skip(1).any(|label| label == "svc")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_node_gets_no_name_of_another_or_of_a_server() {
-        let of_servers = ["192.0.2.1", "M1"].map(str::to_owned);
-        for (node, host, address, is_approved) in [
-            ("a", "a", "192.0.2.7", true),
-            ("svc.example", "svc.example", "192.0.2.7", true),
-            ("a", "b", "192.0.2.7", false),
-            ("a", "a", "192.0.2.8", false),
-            ("a", "a", "192.0.2.9", false),
-            ("a", "a", "::ffff:192.0.2.9", false),
-            ("b.example", "b.example", "192.0.2.7", false),
-            ("a", "a", "192.0.2.1", false),
-            ("a", "a", "::ffff:192.0.2.1", false),
-            ("m1", "m1", "192.0.2.7", false),
-            ("a", "a", "127.0.0.1", false),
-            ("kubernetes", "kubernetes", "192.0.2.7", false),
-            (transport::SERVER_NAME, transport::SERVER_NAME, "192.0.2.7", false),
-            ("hook.system.svc.cluster.local", "hook.system.svc.cluster.local", "192.0.2.7", false),
-        ] {
-            let own = ["192.0.2.7", "192.0.2.9", "192.0.2.1", "127.0.0.1"].map(|own| (node, own));
-            let all = own.into_iter().chain([("b", "192.0.2.9"), ("b", "b.example")]);
-            let reported: Vec<_> = all.map(|(node, host)| (node.to_owned(), host.to_owned())).collect();
-            let addresses = vec![address.parse().unwrap()];
-            let names = Names { hosts: vec![host.to_owned()], addresses, uris: Vec::new() };
-            let verdict = check_serving_names(&names, node, &reported, &of_servers);
-            assert_eq!(verdict.is_ok(), is_approved, "{host} {address}: {verdict:?}");
-        }
-    }
+fn created(request: &Value) -> Option<Timestamp> {
+    request["metadata"]["creationTimestamp"].as_str().and_then(Timestamp::parse)
 }

@@ -38,6 +38,9 @@ impl Error {
         move |error| {
             let remedy = match error.code {
                 0 => "check that a server runs, and that this machine reaches its API port",
+                _ if crate::node_keys::is_revoked(&error) => {
+                    "create a token on a server, and run keelson join with it"
+                }
                 401 => "check that the credentials have not expired, and this machine's clock",
                 403 => "check the user's rights, and the admission webhooks and policies",
                 500.. => "check that the cluster has a quorum (keelson status), then repeat the command",

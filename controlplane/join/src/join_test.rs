@@ -23,7 +23,7 @@ use serde_json::{Value, json};
 
 use crate::csr::{self, REQUESTS, condition};
 use crate::server::{Admitted, Applicant, request_admission};
-use crate::x509::{Certificate, Requested, Subject};
+use crate::x509::{Certificate, Subject};
 use crate::{
     Approver, Candidate, ClusterInfo, Error, Found, Key, Refusal, Role, Servers, Standing, Token, Worker,
     nodes, tokens,
@@ -53,15 +53,15 @@ impl Servers for Store {
         Ok(7)
     }
 
-    fn hosts(&self) -> Vec<String> {
-        vec!["192.0.2.1".to_owned()]
+    fn hosts(&self) -> BTreeMap<u64, Vec<String>> {
+        [(1, vec!["192.0.2.1".to_owned()])].into()
     }
 
     fn authorities(&self) -> Result<BTreeMap<String, String>, String> {
         Ok([("ca.key".to_owned(), CA_KEY.to_owned())].into())
     }
 
-    fn sign(&self, _: &[u8], _: &[String]) -> Result<String, String> {
+    fn sign(&self, _: &CertificateRequest, _: &[String]) -> Result<String, String> {
         Key::generate()
             .and_then(|key| key.self_signed(&Subject::default()))
             .map_err(|error| error.to_string())
@@ -175,7 +175,10 @@ impl Scene {
 
     /// Approves the renewals that a node may ask for, and signs for nodes by the virtual clock.
     async fn play_controller_manager(self) {
-        let issuer = Issuer::new(CertificateParams::default(), KeyPair::generate().unwrap());
+        let issuer = Issuer::new(
+            CertificateParams::default(),
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+        );
         let admin = self.admin();
         loop {
             self.clock().sleep(Duration::from_millis(500)).await;
@@ -187,7 +190,7 @@ impl Scene {
                 }
                 let subject = CertificateRequest::read(&csr::bytes(&spec["request"])).unwrap();
                 if condition(&request, "Approved").is_some() {
-                    let Requested { public_key, names, .. } = Requested::read(&subject.der).unwrap();
+                    let CertificateRequest { public_key, names, .. } = subject.clone();
                     let mut params = CertificateParams::new(names.hosts).unwrap();
                     params.subject_alt_names.extend(names.addresses.into_iter().map(SanType::IpAddress));
                     params.distinguished_name.push(DnType::CommonName, subject.common_name);
@@ -394,7 +397,20 @@ fn a_name_in_use_is_not_given_to_another_machine() {
         scene.register("running", "192.0.2.7", "True").await;
         assert_fails(join("running").await, "exists and is Ready");
         scene.register("lost", "192.0.2.8", "Unknown").await;
-        join("lost").await.unwrap();
+        assert_fails(join("lost").await, "is another machine's");
+        for (replaces, name, is_admitted) in
+            [("running", "running", false), ("running", "lost", false), ("lost", "lost", true)]
+        {
+            let options =
+                tokens::Options { replaces: Some(replaces.to_owned()), ..tokens::Options::new(Role::Worker) };
+            let token =
+                tokens::create(&scene.admin(), &options, token.servers.clone(), scene.clock()).await.unwrap();
+            assert_eq!(
+                scene.join_worker(&token, name, &machine().1).await.is_ok(),
+                is_admitted,
+                "{replaces} {name}"
+            );
+        }
         scene.register("server", "192.0.2.1", "Unknown").await;
         nodes::label_server(&scene.admin(), "server", 0xab).await.unwrap();
         assert_fails(join("server").await, "is a server's");
@@ -410,6 +426,20 @@ fn a_name_in_use_is_not_given_to_another_machine() {
         scene.cluster.advance(150).await;
         nodes::delete(&scene.admin(), "clone").await.unwrap();
         join("clone").await.unwrap();
+    });
+}
+
+#[test]
+fn a_worker_whose_certificate_has_expired_keeps_its_name() {
+    scene(async |scene| {
+        let token = scene.token(Role::Worker, 0).await;
+        let (_disk, worker) = machine();
+        scene.join_worker(&token, "w1", &worker).await.unwrap();
+        scene.register("w1", "192.0.2.7", "Unknown").await;
+        scene.cluster.world.jump(2 * 3600);
+        assert_fails(scene.join_worker(&token, "w1", &machine().1).await, "is another machine's");
+        scene.join_worker(&token, "w1", &worker).await.unwrap();
+        assert!(matches!(worker.standing(scene.clock().now()), Ok(Standing::Joined(_))));
     });
 }
 
@@ -453,6 +483,11 @@ fn a_worker_renews_both_certificates_before_they_end() {
         move_to([192, 0, 2, 8].into()).await.unwrap();
         assert_eq!(read("serving.pem").addresses, [IpAddr::from([192, 0, 2, 8])]);
         assert_fails(move_to([192, 0, 2, 1].into()).await, "192.0.2.1 is an address of an API server");
+        for (member, address) in [(1, "192.0.2.2"), (2, "192.0.2.3")] {
+            crate::publish_server_names(&scene.admin(), member, &[address.to_owned()]).await.unwrap();
+        }
+        assert_fails(move_to([192, 0, 2, 2].into()).await, "192.0.2.2 is an address of an API server");
+        move_to([192, 0, 2, 3].into()).await.expect("that server has left");
         scene.register("w2", "192.0.2.9", "Unknown").await;
         assert_fails(move_to([192, 0, 2, 9].into()).await, "192.0.2.9 is an address of the Node w2 too");
         scene.cluster.world.jump(3600);

@@ -16,6 +16,7 @@
 //! - A token's secret is sent only to a server with a certificate of the pinned CA.
 //! - A machine is known by its key, which it stores first. Any step can be repeated with that key, and uses the token once.
 //! - Tokens encrypt nothing that is kept, so a lost one costs nothing.
+//! - A node's name belongs to one machine at a time. The certificates of its predecessors are refused.
 //!
 //! Source: kubeadm's token discovery and the kubelet's TLS bootstrap (k8s.io/kubernetes `cmd/kubeadm/app/discovery/token`,
 //! `pkg/kubelet/certificate`).
@@ -26,9 +27,11 @@ mod csr;
 mod discovery;
 mod error;
 pub mod files;
+mod node_keys;
 pub mod nodes;
 mod seal;
 pub mod server;
+mod serving_names;
 mod token;
 pub mod tokens;
 mod transport;
@@ -39,6 +42,8 @@ pub use approver::{Approver, Candidate, Refusal, Servers};
 pub use cluster_info::ClusterInfo;
 pub use discovery::{Found, discover};
 pub use error::Error;
+pub use node_keys::admit_server_node;
+pub use serving_names::publish_server_names;
 pub use token::{Role, Token, check_address};
 pub use transport::{addresses, connect};
 pub use worker::{Standing, Worker, WorkerRecord};

@@ -4,6 +4,7 @@
 //!
 //! # Invariants
 //! - Pods are evicted, so their disruption budgets hold.
+//! - A node's certificates are revoked before its Node is deleted, so it cannot register again.
 //! - A node cannot shed an administrator's taint or protected label by leaving and registering again: such a Node is not deleted on
 //!   its own request.
 //!
@@ -17,8 +18,9 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
-use crate::Error;
 use crate::error::is_transient;
+use crate::node_keys::{self, NodeKeys, is_revoked};
+use crate::{Error, tokens};
 
 const NODES: &str = "/api/v1/nodes";
 /// The label by which a node asks for the deletion of its Node.
@@ -34,7 +36,7 @@ const RESERVATIONS: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/
 const RESERVATION_TIME: Duration = Duration::from_secs(120);
 
 /// Cordons a node and evicts its pods, except those of DaemonSets, mirror pods and finished ones. A node that is not Ready cannot
-/// stop pods, so it is only cordoned. An absent one is no error.
+/// stop pods, so it is only cordoned. An absent or removed one is no error.
 ///
 /// # Errors
 /// Pods are left after `time`, or a request is refused.
@@ -49,6 +51,7 @@ pub async fn drain(client: &Client, name: &str, time: Duration, clock: &dyn Cloc
                     "repeat the command, with --force to remove them regardless; or stay: kubectl uncordon {name}"
                 ),
             ),
+            Err(error) if is_revoked(&error) => return Ok(()),
             // Without a response at all, the user is told at once.
             Err(error) if error.code != 0 && is_transient(&error) => Error::api("drain the node")(error),
             Err(error) => return Err(Error::api("drain the node")(error)),
@@ -100,11 +103,19 @@ fn must_go(pod: &Value) -> bool {
         && !matches!(pod["status"]["phase"].as_str(), Some("Succeeded" | "Failed"))
 }
 
-/// Deletes a Node and its Lease, as an administrator; false if there was no such Node.
+/// Revokes a node's certificates, and deletes its Node and its Lease, as an administrator; false if there was no such Node.
 ///
 /// # Errors
 /// A request fails.
 pub async fn delete(client: &Client, name: &str) -> Result<bool, Error> {
+    if !is_name(name) {
+        return Err(Error::new(
+            format!("{name:?} cannot be the name of a node"),
+            "kubectl get nodes lists the nodes",
+        ));
+    }
+    tokens::retire_uses(client, name, None).await.map_err(Error::api("update the node's token"))?;
+    node_keys::revoke(client, name).await.map_err(Error::api("revoke the node's certificates"))?;
     delete_with(client, name, &DeleteOptions::default()).await.map_err(Error::api("delete the Node"))
 }
 
@@ -143,13 +154,21 @@ pub async fn request_deletion(client: &Client, name: &str, clock: &dyn Clock) ->
         }
         Ok::<_, ApiError>(true)
     };
-    request.await.map_err(Error::api("ask for the deletion of the Node"))
+    match request.await {
+        Err(error) if is_revoked(&error) => Ok(true),
+        outcome => outcome.map_err(Error::api("ask for the deletion of the Node")),
+    }
 }
 
 /// The servers' answer to [`request_deletion`].
 pub(crate) async fn delete_if_leaving(client: &Client, name: &str) -> Result<(), ApiError> {
     let is_leaving = |node: &Value| node["metadata"]["labels"][LEAVING] == "true" && may_leave(node);
+    // Read before the Node, so that a server that is late does not revoke the keys of a successor.
+    let mut keys = NodeKeys::read(client, name).await?;
     let Some(node) = find(client, name).await?.filter(is_leaving) else { return Ok(()) };
+    tokens::retire_uses(client, name, None).await?;
+    keys.revoke();
+    keys.write(client).await?;
     let resource_version =
         node["metadata"]["resourceVersion"].as_str().and_then(|version| version.parse().ok());
     if delete_with(client, name, &DeleteOptions { resource_version, ..DeleteOptions::default() }).await? {
@@ -192,9 +211,16 @@ pub async fn of_server(client: &Client, member: u64) -> Result<Vec<String>, Erro
 /// # Errors
 /// The request fails.
 pub async fn look_up(client: &Client, name: &str) -> Result<Option<Option<u64>>, Error> {
-    let node =
-        if is_name(name) { find(client, name).await.map_err(Error::api("read the Node"))? } else { None };
+    let node = find(client, name).await.map_err(Error::api("read the Node"))?;
     Ok(node.as_ref().map(member))
+}
+
+/// Whether a machine has joined under a name and was not removed, whether or not it has a Node.
+///
+/// # Errors
+/// The request fails.
+pub async fn has_joined(client: &Client, name: &str) -> Result<bool, Error> {
+    Ok(!NodeKeys::read(client, name).await.map_err(Error::api("read the node's keys"))?.is_empty())
 }
 
 /// Reserves a node's name for the machine with a key; false if another has it. Cloned machines share a host name, and may join at
@@ -246,7 +272,7 @@ pub(crate) fn member(node: &Value) -> Option<u64> {
 }
 
 pub(crate) async fn find(client: &Client, name: &str) -> Result<Option<Value>, ApiError> {
-    client.find(&path(name)).await
+    if is_name(name) { client.find(&path(name)).await } else { Ok(None) }
 }
 
 pub(crate) fn is_ready(node: &Value) -> bool {

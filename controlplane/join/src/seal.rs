@@ -1,4 +1,4 @@
-//! Encryption to the key of a certificate request: ECDH on P-256, HKDF-SHA256, AES-256-GCM.
+//! Encryption to the key of a certificate request: ECDH on its curve, P-256 or P-384, HKDF-SHA256, AES-256-GCM.
 //!
 //! A sealed text is the sender's ephemeral public point, then the ciphertext.
 //!
@@ -8,17 +8,23 @@
 //! - Each AES key encrypts once, so the nonce is fixed.
 
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
-use aws_lc_rs::agreement::{self, ECDH_P256, PrivateKey, UnparsedPublicKey};
+use aws_lc_rs::agreement::{self, ECDH_P256, ECDH_P384, PrivateKey, UnparsedPublicKey};
 use aws_lc_rs::hkdf::{HKDF_SHA256, Salt};
 
 use crate::Key;
 
-/// An uncompressed point of P-256.
-const POINT_BYTES: usize = 65;
+/// The curve of an uncompressed point, by its length.
+fn curve(point: &[u8]) -> Option<&'static agreement::Algorithm> {
+    match point.len() {
+        65 => Some(&ECDH_P256),
+        97 => Some(&ECDH_P384),
+        _ => None,
+    }
+}
 
-/// Seals a text to a public point; none if that is not of P-256.
+/// Seals a text to a public point; none if that is of neither curve.
 pub(crate) fn seal(text: &[u8], recipient: &[u8], token_secret: &str) -> Option<Vec<u8>> {
-    let own = PrivateKey::generate(&ECDH_P256).ok()?;
+    let own = PrivateKey::generate(curve(recipient)?).ok()?;
     let sender = own.compute_public_key().ok()?;
     let key = shared_key(&own, recipient, [sender.as_ref(), recipient], token_secret)?;
     let mut sealed = text.to_vec();
@@ -28,8 +34,8 @@ pub(crate) fn seal(text: &[u8], recipient: &[u8], token_secret: &str) -> Option<
 
 /// Opens a sealed text; none if it is damaged, or for another key or token.
 pub(crate) fn open(sealed: &[u8], recipient: &Key, token_secret: &str) -> Option<Vec<u8>> {
-    let (sender, ciphertext) = sealed.split_at_checked(POINT_BYTES)?;
-    let own = PrivateKey::from_private_key_der(&ECDH_P256, recipient.der()).ok()?;
+    let (sender, ciphertext) = sealed.split_at_checked(recipient.public().len())?;
+    let own = PrivateKey::from_private_key_der(curve(sender)?, recipient.der()).ok()?;
     let key = shared_key(&own, sender, [sender, recipient.public()], token_secret)?;
     let mut text = ciphertext.to_vec();
     Some(key.open_in_place(nonce(), Aad::empty(), &mut text).ok()?.to_vec())
@@ -46,7 +52,9 @@ fn shared_key(
         let context = [b"keelson join 1".as_slice(), sender, recipient];
         secret.expand(&context, &AES_256_GCM).map(UnboundKey::from).map_err(drop)
     };
-    agreement::agree(own, UnparsedPublicKey::new(&ECDH_P256, other), (), derive).ok().map(LessSafeKey::new)
+    agreement::agree(own, UnparsedPublicKey::new(own.algorithm(), other), (), derive)
+        .ok()
+        .map(LessSafeKey::new)
 }
 
 fn nonce() -> Nonce {
@@ -70,6 +78,6 @@ mod tests {
             changed[at] ^= 1;
             assert_eq!((open(&changed, &key, "secret"), open(&sealed[..at], &key, "secret")), (None, None));
         }
-        assert_eq!(seal(b"the keys", &[4; POINT_BYTES], "secret"), None);
+        assert_eq!(seal(b"the keys", &[4; 65], "secret"), None);
     }
 }

@@ -1,10 +1,11 @@
 //! The cluster's side of tokens: bootstrap token Secrets in `kube-system`.
 //!
-//! Besides upstream's keys a Secret may have `keelson-uses`, the number of machines that it admits, and `keelson-used-by`, a line
-//! for each with the hash of its key and its name.
+//! Besides upstream's keys a Secret may have `keelson-uses`, the number of machines that it admits; `keelson-used-by`, a line
+//! for each with the hash of its key and its name; and `keelson-replaces`, the Node whose name it may take.
 //!
 //! # Invariants
 //! - A use is counted under the Secret's resource version, so concurrent joins cannot exceed the limit.
+//! - A use can be repeated with its key and its name, until that machine loses the name.
 //!
 //! Source: k8s.io/cluster-bootstrap `token/api`.
 
@@ -18,12 +19,15 @@ use serde_json::{Value, json};
 
 use crate::discovery::new_token;
 use crate::token::{EXPIRY_MAX, ID_BYTES, SECRET_BYTES, is_part};
-use crate::{ClusterInfo, Error, Pin, Refusal, Role, Token};
+use crate::{ClusterInfo, Error, Pin, Refusal, Role, Token, nodes, serving_names};
 
 const SECRETS: &str = "/api/v1/namespaces/kube-system/secrets";
 const TYPE: &str = "bootstrap.kubernetes.io/token";
 const USES: &str = "keelson-uses";
 const USED_BY: &str = "keelson-used-by";
+const REPLACES: &str = "keelson-replaces";
+/// The stand-in for the key of a use that cannot be repeated.
+const RETIRED: &str = "retired";
 /// A cluster's first server answers `/readyz` just before it has published its settings.
 const PUBLICATION_TIME: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -39,13 +43,21 @@ pub struct Options {
     pub uses: u32,
     /// A note for people.
     pub description: String,
+    /// A node whose name a worker may take while that node is not Ready.
+    pub replaces: Option<String>,
 }
 
 impl Options {
     /// The defaults. A server's token gives the CA keys, so it is short-lived and admits one machine.
     pub fn new(role: Role) -> Options {
         let (hours, uses) = if role == Role::Server { (2, 1) } else { (24, 0) };
-        Options { role, ttl: Duration::from_secs(hours * 3600), uses, description: String::new() }
+        Options {
+            role,
+            ttl: Duration::from_secs(hours * 3600),
+            uses,
+            description: String::new(),
+            replaces: None,
+        }
     }
 }
 
@@ -96,6 +108,18 @@ pub async fn create(
             "restart a server: it rewrites it",
         )
     })?;
+    if let Some(node) = &options.replaces
+        && nodes::look_up(client, node).await? != Some(None)
+    {
+        return Err(Error::new(
+            format!("--replace: no worker is named {node:?}"),
+            "kubectl get nodes lists the nodes",
+        ));
+    }
+    // The right to create a token does not include this one.
+    if let Err(error) = serving_names::publish_token_addresses(client, &servers).await {
+        tracing::warn!(%error, "cannot note the token's addresses, so a node could get a certificate for them");
+    }
     let end = (clock.now() + options.ttl).seconds().min(EXPIRY_MAX);
     let token = Token {
         role: options.role,
@@ -115,6 +139,7 @@ pub async fn create(
         // The signature is public, and only kubeadm's discovery for nodes reads it.
         ("usage-bootstrap-signing", (token.role == Role::Worker).then(|| "true".to_owned())),
         (USES, (options.uses > 0).then(|| options.uses.to_string())),
+        (REPLACES, options.replaces.clone()),
     ];
     let data: Value =
         fields.into_iter().filter_map(|(key, text)| Some((key, BASE64_STANDARD.encode(text?)))).collect();
@@ -130,8 +155,7 @@ pub async fn create(
 /// # Errors
 /// The request fails.
 pub async fn list(client: &Client) -> Result<Vec<Listed>, Error> {
-    let secrets = client.list::<Value>(&format!("{SECRETS}?fieldSelector=type%3D{TYPE}")).await;
-    Ok(secrets.map_err(Error::api("list the tokens"))?.iter().map(listed).collect())
+    Ok(secrets(client).await.map_err(Error::api("list the tokens"))?.iter().map(listed).collect())
 }
 
 /// Deletes a token that is named by its ID, as `ID.SECRET`, or by its whole text; returns the ID.
@@ -157,7 +181,7 @@ pub async fn delete(client: &Client, named: &str) -> Result<String, Error> {
     }
 }
 
-/// Counts the use of a token by the machine with this key, unless that is done; returns the token's secret.
+/// Counts the use of a token by the machine with this key and name, unless that is done; returns the token's secret.
 pub(crate) async fn claim(
     client: &Client,
     id: &str,
@@ -177,16 +201,45 @@ pub(crate) async fn claim(
     if let Some(end) = token.expires.filter(|end| *end <= now) {
         return Err(deny(format!("the token {id} expired at {end}")));
     }
-    let (used_by, key) = (field(&secret, USED_BY), key.hex());
-    if let Some(uses) = token.uses.filter(|_| !used_by.lines().any(|line| line.starts_with(&key))) {
+    let used_by = field(&secret, USED_BY);
+    let own = format!("{} {}", key.hex(), name.escape_debug());
+    if let Some(uses) = token.uses.filter(|_| !used_by.lines().any(|line| line == own)) {
         if token.used_by.len() >= uses {
             return Err(deny(format!("the token {id} has been used up, by {}", token.used_by.join(", "))));
         }
-        let line = format!("{key} {}\n", name.escape_debug());
-        secret["data"][USED_BY] = BASE64_STANDARD.encode(used_by + &line).into();
+        secret["data"][USED_BY] = BASE64_STANDARD.encode(format!("{used_by}{own}\n")).into();
         client.update(&path(id), &secret).await?;
     }
     Ok(field(&secret, "token-secret"))
+}
+
+/// Whether a token was made to replace this node.
+pub(crate) async fn replaces(client: &Client, id: &str, node: &str) -> Result<bool, ApiError> {
+    let found = if is_part(id, ID_BYTES) { client.find::<Value>(&path(id)).await? } else { None };
+    Ok(found.is_some_and(|secret| field(&secret, REPLACES) == node))
+}
+
+/// Keeps the machines that have had a node's name, except its `heir`, from repeating their joins with spent tokens.
+pub(crate) async fn retire_uses(client: &Client, node: &str, heir: Option<Pin>) -> Result<(), ApiError> {
+    let heir = heir.map(Pin::hex);
+    let retire = |line: &str| match line.split_once(' ') {
+        Some((key, name)) if name == node && heir.as_deref() != Some(key) => format!("{RETIRED} {name}\n"),
+        _ => format!("{line}\n"),
+    };
+    for mut secret in secrets(client).await? {
+        let token = listed(&secret);
+        let before = field(&secret, USED_BY);
+        let after: String = before.lines().map(retire).collect();
+        if after != before && token.role == Role::Worker.name() && is_part(&token.id, ID_BYTES) {
+            secret["data"][USED_BY] = BASE64_STANDARD.encode(after).into();
+            client.update(&path(&token.id), &secret).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn secrets(client: &Client) -> Result<Vec<Value>, ApiError> {
+    client.list(&format!("{SECRETS}?fieldSelector=type%3D{TYPE}")).await
 }
 
 /// A malformed expiry has passed, and a malformed limit is zero.

@@ -13,20 +13,23 @@
 //!
 //! Source: k8s.io/client-go `util/certificate`; k8s.io/kubernetes `pkg/kubelet/certificate`.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future;
 use keelson_client::{Client, Clock, Timestamp};
 use keelson_kubeconfig::Connection;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::approver::is_reserved;
 use crate::csr::{self, NODE_CLIENT, NODE_SERVING, Signer};
 use crate::discovery::new_token;
-use crate::transport::{SERVER_NAME, connect};
+use crate::node_keys::is_revoked;
+use crate::serving_names::is_reserved;
+use crate::transport::{SERVER_NAME, connect, within};
 use crate::x509::{Certificate, Subject};
 use crate::{ClusterInfo, Error, Found, Key, Role, Token, discover, files, nodes};
 
@@ -43,6 +46,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(600);
 const REGISTRATION_POLL: Duration = Duration::from_secs(1);
 /// The time that a renewal waits for its certificate.
 const RENEWAL_TIME: Duration = Duration::from_secs(60);
+/// The longest that a start waits to learn whether the node was removed. It must not depend on a server.
+const REVOCATION_CHECK_TIME: Duration = Duration::from_secs(2);
 const RETRY_FIRST: Duration = Duration::from_secs(2);
 
 /// The facts that a worker keeps from its join.
@@ -144,11 +149,46 @@ impl Worker {
             Ok::<_, Error>(record)
         };
         match self.standing(clock.now())? {
-            Standing::Joined(record) => Ok(record),
+            Standing::Joined(record) if !self.is_removed(&record, token, clock).await => Ok(record),
+            Standing::Joined(_) => request.await.map_err(|error| {
+                Error::new(format!("this node was removed from the cluster, and {error}"), error.remedy())
+            }),
             Standing::New => request.await,
             Standing::Expired(_, end) => request.await.map_err(|error| {
                 Error::new(format!("the node's certificate expired at {end}, and {error}"), error.remedy())
             }),
+        }
+    }
+
+    /// Whether a server says that the client certificate is revoked.
+    async fn is_removed(&self, record: &WorkerRecord, token: &Token, clock: &Arc<dyn Clock>) -> bool {
+        let Ok(connection) = Connection::read(&self.kubeconfig(), None) else { return false };
+        let ask = |server: &String| {
+            let client = connect(std::slice::from_ref(server), &connection, Arc::clone(clock));
+            Box::pin(async move {
+                match ClusterInfo::read(&client.map_err(drop)?).await {
+                    Err(error) if is_revoked(&error) => Ok(true),
+                    answer => answer.map(|_| false).map_err(drop),
+                }
+            })
+        };
+        let servers: BTreeSet<&String> = token.servers.iter().chain(&record.servers).collect();
+        let questions: Vec<_> = servers.into_iter().map(ask).collect();
+        !questions.is_empty()
+            && matches!(
+                within(&**clock, REVOCATION_CHECK_TIME, future::select_ok(questions)).await,
+                Some(Ok((true, _)))
+            )
+    }
+
+    /// The key for a join. That of an expired certificate shows the cluster that this is the node's own machine, unless the node was
+    /// removed meanwhile.
+    fn join_key(&self, now: Timestamp) -> Result<Key, Error> {
+        let old = files::read(&self.file(CLIENT)).ok().flatten();
+        let expired = old.filter(|old| Certificate::read(old).is_some_and(|old| old.not_after <= now));
+        match expired.as_deref().and_then(Key::beside_certificate) {
+            Some(key) => Ok(key),
+            None => Key::load_or_create(&self.file(JOIN_KEY)),
         }
     }
 
@@ -160,7 +200,7 @@ impl Worker {
         deadline: Duration,
         clock: &dyn Clock,
     ) -> Result<WorkerRecord, Error> {
-        let key = Key::load_or_create(&self.file(JOIN_KEY))?;
+        let key = self.join_key(clock.now())?;
         let request = key.request(&subject(node, Vec::new()))?;
         let issued =
             csr::submit(&found.client, (NODE_CLIENT, &request), self.lifetime, deadline, clock).await?;

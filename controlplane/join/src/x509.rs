@@ -5,13 +5,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use keelson_client::Timestamp;
+use keelson_kinds::csr::SubjectAltNames;
 use keelson_x509::pem;
 use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair, SanType};
 use sha2::{Digest as _, Sha256};
-use x509_parser::certification_request::X509CertificationRequest;
-use x509_parser::extensions::{GeneralName, ParsedExtension};
 use x509_parser::pem::Pem;
-use x509_parser::prelude::FromDer as _;
 
 use crate::{Error, files};
 
@@ -49,7 +47,7 @@ impl Pin {
         Some(Pin::of_key(block.parse_x509().ok()?.public_key().raw))
     }
 
-    fn of_key(info: &[u8]) -> Pin {
+    pub(crate) fn of_key(info: &[u8]) -> Pin {
         Pin(Sha256::digest(info).into())
     }
 }
@@ -64,7 +62,7 @@ pub(crate) struct Subject {
     pub(crate) uri: Option<String>,
 }
 
-/// A private key on the curve P-256.
+/// A private key. A new one is on the curve P-256; a stored one may be on P-384.
 pub struct Key {
     pair: KeyPair,
     pem: String,
@@ -86,8 +84,16 @@ impl Key {
         Ok(Key { pair, pem })
     }
 
+    /// The key in a text that also holds its certificate.
+    pub(crate) fn beside_certificate(text: &str) -> Option<Key> {
+        let mut blocks = Pem::iter_from_buffer(text.as_bytes()).map_while(Result::ok);
+        let block = blocks.find(|block| block.label.ends_with("PRIVATE KEY"))?;
+        let pem = pem::block(&block.label, &block.contents);
+        Some(Key { pair: KeyPair::from_pem(&pem).ok()?, pem })
+    }
+
     pub(crate) fn generate() -> Result<Key, Error> {
-        let pair = KeyPair::generate().map_err(failed)?;
+        let pair = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(failed)?;
         Ok(Key { pem: pem::private_key(pair.serialized_der()), pair })
     }
 
@@ -133,59 +139,6 @@ fn failed(error: rcgen::Error) -> Error {
     Error::new(format!("cannot make a key or certificate request: {error}"), "check that the names are ASCII")
 }
 
-/// The key and the alternative names of a request.
-#[derive(Clone, Debug)]
-pub(crate) struct Requested {
-    pub(crate) pin: Pin,
-    /// The public point, if the key is on a curve.
-    pub(crate) public_key: Vec<u8>,
-    pub(crate) names: Names,
-}
-
-impl Requested {
-    pub(crate) fn read(der: &[u8]) -> Option<Requested> {
-        let (_, request) = X509CertificationRequest::from_der(der).ok()?;
-        let key = &request.certification_request_info.subject_pki;
-        let names =
-            request.requested_extensions().into_iter().flatten().filter_map(|extension| match extension {
-                ParsedExtension::SubjectAlternativeName(names) => Some(&names.general_names),
-                _ => None,
-            });
-        Some(Requested {
-            pin: Pin::of_key(key.raw),
-            public_key: key.subject_public_key.data.to_vec(),
-            names: Names::of(names.flatten())?,
-        })
-    }
-}
-
-/// Subject alternative names, by their types.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Names {
-    pub(crate) hosts: Vec<String>,
-    pub(crate) addresses: Vec<IpAddr>,
-    pub(crate) uris: Vec<String>,
-}
-
-impl Names {
-    /// None if an address is malformed.
-    fn of<'a, 'b: 'a>(all: impl Iterator<Item = &'a GeneralName<'b>>) -> Option<Names> {
-        let mut names = Names::default();
-        for name in all {
-            match *name {
-                GeneralName::DNSName(host) => names.hosts.push(host.to_owned()),
-                GeneralName::URI(uri) => names.uris.push(uri.to_owned()),
-                GeneralName::IPAddress(&[a, b, c, d]) => names.addresses.push([a, b, c, d].into()),
-                GeneralName::IPAddress(bytes) => {
-                    names.addresses.push(<[u8; 16]>::try_from(bytes).ok()?.into())
-                }
-                _ => {}
-            }
-        }
-        Some(names)
-    }
-}
-
 /// The fields of a certificate that decide its renewal.
 #[derive(Clone, Debug)]
 pub(crate) struct Certificate {
@@ -210,7 +163,9 @@ impl Certificate {
             not_after,
             renewal: not_before + Duration::from_millis(not_after.since(not_before).as_secs() * thousandths),
             is_self_signed: parsed.subject() == parsed.issuer(),
-            addresses: Names::of(names.iter().flat_map(|names| &names.value.general_names))?.addresses,
+            addresses: SubjectAltNames::of(names.iter().flat_map(|names| &names.value.general_names))
+                .ok()?
+                .addresses,
         })
     }
 }
@@ -240,11 +195,11 @@ mod tests {
         let subject = Subject { names, uri: Some("https://192.0.2.1:2380".to_owned()), ..Subject::default() };
         let [first, second] = [(); 2].map(|()| {
             let request = Key::load_or_create(&folder.path().join("new/join.key")).unwrap().request(&subject);
-            let block = Pem::iter_from_buffer(request.unwrap().as_bytes()).next().unwrap().unwrap();
-            Requested::read(&block.contents).unwrap()
+            keelson_kinds::csr::CertificateRequest::read(request.unwrap().as_bytes()).unwrap()
         });
-        assert_eq!((first.pin, first.pin.hex().len()), (second.pin, 64));
-        let Names { hosts, addresses, uris } = first.names;
+        assert_eq!(first.key_info, second.key_info);
+        assert_eq!(first.public_key.len(), 65, "a point of P-256, whatever the library prefers");
+        let SubjectAltNames { hosts, addresses, uris, .. } = first.names;
         assert_eq!((hosts.len(), addresses.len(), uris.first()), (1, 2, subject.uri.as_ref()));
     }
 }

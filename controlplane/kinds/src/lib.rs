@@ -12,6 +12,7 @@ pub mod defaults;
 pub mod field;
 pub use keelson_schema::names;
 pub mod csr;
+pub mod node_keys;
 pub mod quota;
 pub mod selector;
 pub mod strategy;

@@ -95,7 +95,10 @@ fn answer(key: &KeyPair, old: &Value, new: &Value) -> Vec<String> {
 
 #[test]
 fn a_pods_request_is_answered_once_with_a_certificate_for_its_key() {
-    let (key, other) = (KeyPair::generate().unwrap(), KeyPair::generate().unwrap());
+    let (key, other) = (
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+    );
     let (none, begin) = (json!({}), now());
     let right = issued(&certificate(&key, begin, HOUR), begin, HOUR);
     assert_eq!(answer(&key, &none, &right), Vec::<String>::new());
@@ -177,7 +180,9 @@ fn a_group_counts_in_whatever_alphabet_it_is_written() {
     let groups = |group: DnValue| {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::OrganizationName, group);
-        let request = params.serialize_request(&KeyPair::generate().unwrap()).unwrap();
+        let request = params
+            .serialize_request(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap())
+            .unwrap();
         CertificateRequest::read(request.pem().unwrap().as_bytes()).map(|request| request.organizations)
     };
     let known = [

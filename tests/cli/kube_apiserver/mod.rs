@@ -3,6 +3,7 @@
 mod connections;
 mod every_flag;
 mod requests;
-mod server;
+pub(crate) mod server;
 mod shutdown;
+mod slow_readers;
 mod tls;

@@ -24,17 +24,17 @@ const READY: &str = "ready to serve client requests";
 /// Longer than anything takes that is waited for, on a machine with other work; shorter than the defaults that tests replace.
 const PATIENCE: Duration = Duration::from_secs(50);
 
-pub(super) const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
+pub(crate) const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
 
 /// A store, and a folder with the certificates of a cluster in `pki`.
-pub(super) struct Store {
+pub(crate) struct Store {
     _running: Running,
-    pub(super) program: Program,
-    pub(super) port: u16,
+    pub(crate) program: Program,
+    pub(crate) port: u16,
 }
 
 impl Store {
-    pub(super) fn start() -> Store {
+    pub(crate) fn start() -> Store {
         let (program, port) = (Program::new(), free_port());
         let (client, peer) =
             (format!("http://127.0.0.1:{port}"), format!("http://127.0.0.1:{}", free_port()));
@@ -50,17 +50,17 @@ impl Store {
     }
 
     /// Generates a CA, a serving certificate for these names, and an administrator.
-    pub(super) fn certificates(&self, folder: &str, names: &[&str]) {
+    pub(crate) fn certificates(&self, folder: &str, names: &[&str]) {
         let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
         certificates::ensure(&self.file(folder), &names, clock::unix_now()).unwrap();
     }
 
-    pub(super) fn file(&self, name: &str) -> PathBuf {
+    pub(crate) fn file(&self, name: &str) -> PathBuf {
         self.program.folder().join(name)
     }
 
     /// Starts an API server with these flags, which are separated by white space, beside those that it needs.
-    pub(super) fn serve(&self, flags: &str) -> ApiServer {
+    pub(crate) fn serve(&self, flags: &str) -> ApiServer {
         let port = free_port();
         let needed = format!(
             "--etcd-servers=http://127.0.0.1:{} --bind-address=127.0.0.1 --secure-port={port} --client-ca-file=pki/ca.crt \
@@ -71,7 +71,7 @@ impl Store {
     }
 
     /// The same with no other flags; they name `port`.
-    pub(super) fn serve_exactly(&self, flags: &str, port: u16) -> ApiServer {
+    pub(crate) fn serve_exactly(&self, flags: &str, port: u16) -> ApiServer {
         let (folder, flags) = (self.program.folder(), flags.split_whitespace().collect::<Vec<_>>());
         let mut running = Running::begin_as(&self.file("kube-apiserver"), folder, folder, &flags);
         running.wait_for(READY);
@@ -83,26 +83,26 @@ impl Store {
     }
 }
 
-pub(super) struct ApiServer {
-    pub(super) running: Running,
-    pub(super) admin: Client,
-    pub(super) anonymous: Client,
+pub(crate) struct ApiServer {
+    pub(crate) running: Running,
+    pub(crate) admin: Client,
+    pub(crate) anonymous: Client,
 }
 
 #[derive(Clone)]
-pub(super) struct Client {
-    pub(super) port: u16,
-    pub(super) tls: TlsSettings,
+pub(crate) struct Client {
+    pub(crate) port: u16,
+    pub(crate) tls: TlsSettings,
 }
 
-pub(super) struct Answer {
-    pub(super) status: u16,
-    pub(super) headers: HeaderMap,
-    pub(super) text: String,
+pub(crate) struct Answer {
+    pub(crate) status: u16,
+    pub(crate) headers: HeaderMap,
+    pub(crate) text: String,
 }
 
 impl Answer {
-    pub(super) async fn of(response: http::Response<Incoming>) -> Answer {
+    pub(crate) async fn of(response: http::Response<Incoming>) -> Answer {
         let (parts, body) = response.into_parts();
         let body = soon("the end of a body", body.collect()).await.unwrap().to_bytes();
         Answer {
@@ -112,14 +112,14 @@ impl Answer {
         }
     }
 
-    pub(super) fn json(&self) -> Value {
+    pub(crate) fn json(&self) -> Value {
         serde_json::from_str(&self.text).unwrap_or_else(|error| panic!("{error}: {}", self.text))
     }
 }
 
 impl Client {
     /// A TLS connection that offers HTTP/2 alone, or HTTP/1.1 alone.
-    pub(super) async fn connect(
+    pub(crate) async fn connect(
         &self,
         is_http2: bool,
     ) -> io::Result<impl AsyncRead + AsyncWrite + Unpin + Send + use<>> {
@@ -132,7 +132,7 @@ impl Client {
         }
     }
 
-    pub(super) async fn http2(&self) -> http2::SendRequest<Full<Bytes>> {
+    pub(crate) async fn http2(&self) -> http2::SendRequest<Full<Bytes>> {
         let stream = TokioIo::new(self.connect(true).await.unwrap());
         let (sender, connection) = http2::handshake(TokioExecutor::new(), stream).await.unwrap();
         tokio::spawn(connection);
@@ -140,7 +140,7 @@ impl Client {
     }
 
     /// Sends a request over HTTP/1.1, on a connection of its own.
-    pub(super) async fn send(&self, request: http::request::Builder, body: &str) -> http::Response<Incoming> {
+    pub(crate) async fn send(&self, request: http::request::Builder, body: &str) -> http::Response<Incoming> {
         let stream = TokioIo::new(self.connect(false).await.unwrap());
         let (mut sender, connection) = http1::handshake(stream).await.unwrap();
         tokio::spawn(connection);
@@ -150,31 +150,31 @@ impl Client {
     }
 
     /// The same, with the whole answer.
-    pub(super) async fn ask(&self, request: http::request::Builder, body: &str) -> Answer {
+    pub(crate) async fn ask(&self, request: http::request::Builder, body: &str) -> Answer {
         Answer::of(self.send(request, body).await).await
     }
 
-    pub(super) async fn get(&self, path: &str) -> Answer {
+    pub(crate) async fn get(&self, path: &str) -> Answer {
         self.ask(Request::get(path), "").await
     }
 
-    pub(super) async fn create(&self, path: &str, object: &Value) -> Answer {
+    pub(crate) async fn create(&self, path: &str, object: &Value) -> Answer {
         self.ask(Request::post(path), &object.to_string()).await
     }
 }
 
 /// A GET request for HTTP/2.
-pub(super) fn get(path: &str) -> Request<Full<Bytes>> {
+pub(crate) fn get(path: &str) -> Request<Full<Bytes>> {
     Request::get(format!("https://localhost{path}")).body(Full::default()).unwrap()
 }
 
 /// Waits for something that must happen.
-pub(super) async fn soon<F: Future>(what: &str, future: F) -> F::Output {
+pub(crate) async fn soon<F: Future>(what: &str, future: F) -> F::Output {
     clock::within(PATIENCE, future).await.unwrap_or_else(|| panic!("waited in vain for {what}"))
 }
 
 /// Waits for a state.
-pub(super) async fn until(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
+pub(crate) async fn until(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
     soon(what, async {
         while !is_so().await {
             clock::sleep(Duration::from_millis(20)).await;

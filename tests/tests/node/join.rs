@@ -13,7 +13,8 @@ use rcgen::{CertificateParams, DnType, Issuer, KeyPair};
 use sha2::{Digest as _, Sha256};
 
 use crate::harness::{
-    ADDRESS, Api, Process, has_condition, keelson, output, own_world, program, sh, tools, until,
+    ADDRESS, Api, BUSYBOX, Image, Process, has_condition, keelson, output, own_world, program, registry, sh,
+    tools, until,
 };
 
 const SERVER_ADDRESS: &str = "192.0.2.20";
@@ -28,12 +29,16 @@ const AUDIT_POLICY: &str =
 const NODE: &str = "/api/v1/nodes/w1";
 const DAY: i64 = 24 * 3600;
 
-fn start_server() -> Process {
+fn start_server(bind_address: &str) -> Process {
     sh(&format!("ip address add {SERVER_ADDRESS}/32 dev lo"));
     fs::write("/etc/audit.yaml", AUDIT_POLICY).unwrap();
     let mut command = keelson();
     command.args(["server", DATA_DIR, "--election-timeout=10000", "--audit-policy-file=/etc/audit.yaml"]);
-    command.args([format!("--bind-address={SERVER_ADDRESS}"), format!("--audit-log-path={AUDIT_LOG}")]);
+    command.args([
+        format!("--bind-address={bind_address}"),
+        format!("--advertise-address={SERVER_ADDRESS}"),
+        format!("--audit-log-path={AUDIT_LOG}"),
+    ]);
     let mut server = Process::start(&mut command, Path::new("/var/log/server.log"));
     server.await_line("ready to serve client requests");
     server
@@ -78,7 +83,7 @@ fn age(name: &str, left: i64) -> String {
     let now: i64 = sh("date +%s").parse().unwrap();
     let date = |seconds: i64| rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(seconds.unsigned_abs());
     (params.not_before, params.not_after) = (date(now - 365 * DAY), date(now + left));
-    let own = KeyPair::generate().unwrap();
+    let own = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let text = params.signed_by(&own, &Issuer::new(authority, key)).unwrap().pem() + &own.serialize_pem();
     let path = Path::new(CREDENTIALS).join(name);
     fs::write(path.with_extension("aged"), &text).unwrap();
@@ -109,7 +114,7 @@ fn await_served(worker: &Process) {
 #[test]
 fn a_worker_joins_renews_its_certificates_while_it_runs_and_leaves() {
     own_world(|| {
-        let _server = start_server();
+        let _server = start_server(SERVER_ADDRESS);
         let api = Api::new(&format!("https://{SERVER_ADDRESS}:6443"), Path::new(CERTIFICATES));
         let mut worker = start_worker(&api, &["--hostname-override=w1"]);
         await_served(&worker);
@@ -155,5 +160,68 @@ fn a_worker_joins_renews_its_certificates_while_it_runs_and_leaves() {
         assert!(told.contains("deleted the node w1") && told.contains("stopped the node"), "{told}");
         assert!(api.find(NODE).is_none() && !Path::new(CREDENTIALS).exists());
         assert!(output(&mut join(&[])).unwrap_err().contains("was deleted"));
+    });
+}
+
+/// The output of kubectl as the administrator.
+fn kubectl(line: &str) -> String {
+    sh(&format!("{} --kubeconfig={CERTIFICATES}/admin.conf {line}", program(Program::Kubectl).display()))
+}
+
+#[test]
+fn a_joined_worker_serves_a_deployment_and_has_no_more_than_its_rights() {
+    own_world(|| {
+        // The worker's address is a second one of this server.
+        let _server = start_server("0.0.0.0");
+        let api = Api::new(&format!("https://{SERVER_ADDRESS}:6443"), Path::new(CERTIFICATES));
+        registry::push(BUSYBOX, &Image::busybox());
+        registry::announce(Path::new("/var/lib/keelson-agent/containerd/certs.d"));
+        let mut worker = start_worker(&api, &["--hostname-override=w1"]);
+        let shows = |script: &str, words: &str| {
+            until(words, || {
+                Some(sh(&format!("{script} 2>&1 || true")))
+                    .filter(|shown| !shown.contains(words))
+                    .map_or(Ok(()), Err)
+            });
+        };
+        until("the pending request", || {
+            let requests = api.get("/apis/certificates.k8s.io/v1/certificatesigningrequests").to_string();
+            if requests.contains(&format!("{ADDRESS} is an address of an API server")) {
+                Ok(())
+            } else {
+                Err(requests)
+            }
+        });
+        kubectl(&format!(
+            "create deployment web --image={BUSYBOX} -- sh -c 'echo hello | tee /tmp/index.html; exec httpd -f -h /tmp'"
+        ));
+        kubectl("expose deployment web --port=80 --cluster-ip=10.96.0.80");
+        shows("curl -sS --noproxy '*' --max-time 2 http://10.96.0.80", "hello");
+
+        // Another node, which an administrator has allowed to read this one's logs.
+        output(&mut join(&["--hostname-override=w2", "--root-dir=/var/lib/w2", "--no-start"])).unwrap();
+        let pod = kubectl("get pods -o jsonpath={.items[0].metadata.name}");
+        let logs = format!(
+            "curl -sSkN --noproxy '*' --cert /var/lib/w2/pki/worker/client.pem https://{ADDRESS}:10250/containerLogs/default/{pod}/busybox"
+        );
+        shows(&logs, "Forbidden");
+        kubectl("create clusterrolebinding logs --clusterrole=system:kubelet-api-admin --group=system:nodes");
+        shows(&logs, "hello");
+        sh(&format!("({logs}?follow=true || true; echo ended) >/var/log/followed 2>&1 &"));
+        shows("cat /var/log/followed", "hello");
+        output(keelson().args(["leave", "w2", DATA_DIR])).unwrap();
+        shows("cat /var/log/followed", "ended");
+        shows(&logs, "Forbidden");
+
+        output(keelson().args(["leave", "w1", "--force", "--timeout=0", DATA_DIR])).unwrap();
+        output(keelson().args(["token", "delete", fs::read_to_string(TOKEN).unwrap().trim(), DATA_DIR]))
+            .unwrap();
+        worker.await_line("certificate is revoked");
+        assert!(api.find(NODE).is_none());
+        worker.signal_and_wait(libc::SIGTERM);
+        let refused = output(&mut join(&["--no-start"])).unwrap_err();
+        assert!(refused.contains("this node was removed from the cluster"), "{refused}");
+        fs::write(TOKEN, output(keelson().args(["token", "create", DATA_DIR])).unwrap()).unwrap();
+        start_worker(&api, &[]);
     });
 }

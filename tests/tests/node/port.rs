@@ -8,8 +8,8 @@ use keelson_tests::peers::Program;
 use serde_json::{Value, json};
 
 use crate::harness::{
-    self, ADDRESS, BUSYBOX, Cluster, NODE, Namespace, Process, WAIT, items, output, pod, program, sh, text,
-    until,
+    self, ADDRESS, BUSYBOX, Cluster, NODE, Namespace, Part, Process, WAIT, items, output, pod, program, sh,
+    text, until,
 };
 
 /// A shell in a scratch folder whose `k` is one kubectl in one namespace.
@@ -376,5 +376,30 @@ fn streams_work_whichever_of_two_api_servers_and_the_node_translates() {
                 use_streams(&Shell::new(&namespace, Program::Kubectl, server));
             }
         }
+    });
+}
+
+#[test]
+fn dial_does_not_follow_the_status_of_a_finished_pod() {
+    harness::own_world(|| {
+        let cluster = Cluster::apart(&[]);
+        let namespace = cluster.namespace();
+        let live = namespace.run(&pod("live", "exec idle"));
+        let mut finished = pod("finished", "true");
+        finished["spec"]["restartPolicy"] = json!("Never");
+        namespace.create(&finished);
+        namespace.becomes("pods/finished", "/status/phase", "Succeeded");
+        cluster.terminate(Part::Agent);
+        namespace.kubectl(r#"patch pod finished --subresource=status --type=merge -p {"status":{"podIP":"127.0.0.1","podIPs":[{"ip":"127.0.0.1"}]}}"#);
+        cluster.start(Part::Agent);
+        let post = format!("-X POST {}", certificate(&cluster.kubeconfig()));
+        // The address is checked before the upgrade.
+        until("the live pod's address", || {
+            match request(&post, &format!("/dial/{}/80", text(&live["status"]["podIP"]))) {
+                (_, body) if body == "Upgrade request required" => Ok(()),
+                (_, body) => Err(body),
+            }
+        });
+        assert_eq!(request(&post, "/dial/127.0.0.1/6443").0, "404");
     });
 }

@@ -25,6 +25,7 @@ pub mod boot;
 pub mod configuration;
 mod expression;
 pub(crate) mod impersonate;
+mod node_keys;
 pub(crate) mod review;
 mod ttl_cache;
 
@@ -102,6 +103,7 @@ pub(crate) struct Access {
     /// The authorizer chain, in order.
     pub(crate) authorizers: RwLock<Arc<[Authorizer]>>,
     pub(crate) authenticator: Authenticator,
+    pub(crate) node_connections: node_keys::NodeConnections,
 }
 
 impl Access {
@@ -126,12 +128,14 @@ impl Server {
         let who = self.access.authenticator.authenticate_request(self, headers, extensions).await;
         let open = &self.access.authenticator.settings.anonymous_paths;
         let who = who.filter(|who| who.user != ANONYMOUS || open.is_empty() || open.contains(&asked.path));
-        let Some(who) = who else {
-            if let Some(trail) = trail {
-                trail.rejected_early(asked);
-            }
-            return Err(StatusError::unauthorized("Unauthorized"));
+        let who = match who {
+            Some(mut who) => self.check_node_key(&mut who, extensions).await.map(|()| who),
+            None => Err(StatusError::unauthorized("Unauthorized")),
         };
+        if let (Err(_), Some(trail)) = (&who, trail) {
+            trail.rejected_early(asked);
+        }
+        let who = who?;
         if let Some(trail) = trail {
             trail.received(asked, &who);
         }

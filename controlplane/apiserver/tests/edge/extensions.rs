@@ -29,7 +29,7 @@ struct Here(TlsAcceptor);
 
 impl Here {
     fn new() -> Here {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let certificate =
             CertificateParams::new(vec!["a.n.svc".to_owned()]).unwrap().self_signed(&key).unwrap();
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());

@@ -43,7 +43,7 @@ impl Others {
     pub(crate) fn new(
         answer: impl Fn(&Request<Bytes>) -> Option<Response<Bytes>> + Send + Sync + 'static,
     ) -> Arc<Others> {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let names = ["127.0.0.1", "others.example", "hook.default.svc"].map(str::to_owned);
         let mut params = CertificateParams::new(names).unwrap();
         // As `openssl req -x509` makes it.

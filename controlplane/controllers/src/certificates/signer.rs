@@ -77,7 +77,7 @@ impl CsrSigning {
         let seconds = spec["expirationSeconds"].as_u64();
         let seconds = seconds.map_or(LIFETIME_MAX, |seconds| seconds.clamp(LIFETIME_MIN, LIFETIME_MAX));
         let wanted =
-            SigningRequest { request: &parsed.der, usages: &usages, lifetime: Duration::from_secs(seconds) };
+            SigningRequest { request: &parsed, usages: &usages, lifetime: Duration::from_secs(seconds) };
         let certificate = self.signer.sign_certificate(&wanted);
         let certificate =
             certificate.map_err(|why| Error::Other(format!("error auto signing csr: {why}")))?;

@@ -349,3 +349,20 @@ fn a_cluster_with_storage_of_its_own_gets_no_new_default() {
         });
     }
 }
+
+#[test]
+fn a_node_with_the_host_name_of_another_gets_no_volume() {
+    with_node(async |cluster| {
+        add_node(&cluster, "two", Some("/etc")).await;
+        for node in [NODE, "/api/v1/nodes/two"] {
+            cluster
+                .patch(node, json!({ "metadata": { "labels": { "kubernetes.io/hostname": "one" } } }))
+                .await;
+        }
+        for (node, is_made) in [("two", false), ("one", true)] {
+            let volume = claim(&cluster, node, Some(node), Value::Null).await;
+            assert_eq!(cluster.exists(&format!("{VOLUMES}/{volume}")).await, is_made, "{node}");
+        }
+        assert!(events(&cluster, "ProvisioningFailed").await.contains(r#"of node "one""#));
+    });
+}

@@ -126,7 +126,7 @@ mod tests {
 
     /// Writes a kubeconfig as kubeadm's, whose one file has a certificate that ends with a year, and its key.
     fn write(folder: &Path, year: i32) -> PathBuf {
-        let key = rcgen::KeyPair::generate().unwrap();
+        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let mut params = rcgen::CertificateParams::default();
         params.not_after = rcgen::date_time_ymd(year, 12, 31);
         let certificate = params.self_signed(&key).unwrap().pem();

@@ -115,7 +115,7 @@ impl Server {
     }
 
     pub(crate) async fn https(answer: fn(&str) -> String) -> Server {
-        let key = rcgen::KeyPair::generate().unwrap();
+        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let certificate =
             rcgen::CertificateParams::new(["other.example".to_owned()]).unwrap().self_signed(&key).unwrap();
         let config = rustls::ServerConfig::builder_with_provider(Arc::new(

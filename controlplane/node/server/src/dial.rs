@@ -3,19 +3,21 @@
 //! The request is `POST /dial/ADDRESS/PORT` with an upgrade; after the response 101 the connection carries the pod's bytes.
 //!
 //! # Invariants
-//! - Only the address of a pod in the pod network is dialled, never one of the node or beyond it.
+//! - Only the address that the runtime shows for a ready sandbox is dialled. A pod's status, which others can write, merely says
+//!   where to look.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use http::{HeaderValue, StatusCode, header};
 use hyper_util::rt::TokioIo;
+use keelson_cri::{Status, error_text, labels, v1};
 use keelson_go::quoted;
 use keelson_streams::upgrade;
 use serde_json::Value;
 use tokio::net::TcpStream;
 
-use crate::pods::text;
+use crate::pods::{ready_sandboxes, text};
 use crate::request::Request;
 use crate::response::{self, Refusal, Response};
 use crate::server::Ports;
@@ -36,7 +38,7 @@ pub(crate) async fn serve(
             "{given} must be an IP address and a port from 1 to 65535"
         )));
     };
-    if !ports.node.pods().await.iter().any(|pod| has_address(pod, ip)) {
+    if !is_of_sandbox(ports, ip).await.map_err(|status| Refusal::internal(error_text(&status)))? {
         return Err(Refusal::not_found(format!("no pod of this node has the address {ip}")));
     }
     let client = client_connection(request)?;
@@ -58,6 +60,25 @@ pub(crate) async fn serve(
     handshake.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));
     handshake.headers_mut().insert(header::UPGRADE, HeaderValue::from_static("tcp"));
     Ok(handshake)
+}
+
+async fn is_of_sandbox(ports: &Ports, address: IpAddr) -> Result<bool, Status> {
+    let mut pods = ports.node.pods().await;
+    pods.retain(|pod| has_address(pod, address));
+    for pod in pods {
+        for sandbox in
+            ready_sandboxes(&ports.runtime, &[(labels::POD_UID, text(&pod["metadata"]["uid"]))]).await?
+        {
+            let request = v1::PodSandboxStatusRequest { pod_sandbox_id: sandbox.id, verbose: false };
+            let status = ports.runtime.pod_sandbox_status(request).await?.status;
+            let network = status.and_then(|status| status.network).unwrap_or_default();
+            let mut addresses = network.additional_ips.iter().map(|other| &other.ip).chain([&network.ip]);
+            if addresses.any(|own| own.parse() == Ok(address)) {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
 }
 
 fn has_address(pod: &Value, address: IpAddr) -> bool {
@@ -91,6 +112,8 @@ mod tests {
         assert_eq!(code("POST /dial/127.0.0.1/0").await, 400);
         assert_eq!(code("GET /dial/127.0.0.1/80").await, 405);
         assert_eq!(world.ask("token-admin", "POST /dial/127.0.0.1/80").await.1, "Upgrade request required\n");
+        world.state().pod["status"]["podIPs"] = json!([{ "ip": "127.0.0.1" }, { "ip": "127.0.0.2" }]);
+        assert_eq!(code("POST /dial/127.0.0.2/80").await, 404, "the sandbox does not have it");
         world.state().pod["spec"]["hostNetwork"] = true.into();
         assert_eq!(code("POST /dial/127.0.0.1/80").await, 404);
     }

@@ -69,7 +69,7 @@ impl<'a> Route<'a> {
 pub(crate) struct Routes {
     options: Arc<Options>,
     ports: Ports,
-    access: Access,
+    access: Arc<Access>,
     stats: Stats,
 }
 
@@ -77,7 +77,7 @@ impl Routes {
     pub(crate) fn new(options: Options, ports: Ports) -> Routes {
         let options = Arc::new(options);
         let access = Access::new(options.node_name.clone(), ports.client.clone(), Arc::clone(&ports.clock));
-        Routes { stats: Stats::new(Arc::clone(&options)), options, ports, access }
+        Routes { stats: Stats::new(Arc::clone(&options)), options, ports, access: Arc::new(access) }
     }
 
     /// Answers a request to the HTTPS port.

@@ -131,6 +131,15 @@ impl RuntimeService for Fakes {
         Ok(v1::ListPodSandboxResponse { items: vec![sandbox] }.into())
     }
 
+    async fn pod_sandbox_status(
+        &self,
+        _: tonic::Request<v1::PodSandboxStatusRequest>,
+    ) -> Answer<v1::PodSandboxStatusResponse> {
+        let network = Some(v1::PodSandboxNetworkStatus { ip: "127.0.0.1".to_owned(), ..Default::default() });
+        let status = Some(v1::PodSandboxStatus { network, ..Default::default() });
+        Ok(v1::PodSandboxStatusResponse { status, ..Default::default() }.into())
+    }
+
     async fn list_containers(
         &self,
         request: tonic::Request<v1::ListContainersRequest>,

@@ -43,7 +43,10 @@ fn with_key(method: &str, name: &str, key: &[u8]) -> Option<Jwt> {
 fn signers() -> &'static (Jwt, Jwt, Vec<u8>) {
     static SIGNERS: OnceLock<(Jwt, Jwt, Vec<u8>)> = OnceLock::new();
     SIGNERS.get_or_init(|| {
-        let pem = rcgen::KeyPair::generate().expect("a key").serialize_pem().into_bytes();
+        let pem = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
+            .expect("a key")
+            .serialize_pem()
+            .into_bytes();
         let shared = with_key("HS256", "shared", SECRET).expect("any secret will do");
         let pair = with_key("ES256", "pair.pem", &pem).expect("a key of P-256");
         (shared, pair, pem)

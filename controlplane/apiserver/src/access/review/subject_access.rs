@@ -5,12 +5,13 @@
 //!
 //! Source: k8s.io/kubernetes `pkg/registry/authorization`, `pkg/apis/authorization/validation`.
 
+use keelson_kinds::node_keys::REVOKED;
 use keelson_schema::go::quoted;
 use keelson_schema::{Object, Schema, Text, Value, json};
 
 use super::{ReviewContext, read_user, selectors};
 use crate::StatusError;
-use crate::access::authorize::{Attributes, authorize};
+use crate::access::authorize::{Attributes, AuthzResult, authorize};
 use crate::field::{ErrorType, FieldError};
 use crate::metadata;
 use crate::status_error::Qualified;
@@ -28,7 +29,11 @@ pub(super) async fn create(context: &ReviewContext<'_>, mut review: Object) -> R
     } else {
         read_user(&spec, "user")
     };
-    let result = authorize(context.server, &about, &attributes(&spec)).await?;
+    let result = if context.server.is_revoked_node(&about).await? {
+        AuthzResult { denied: true, reason: REVOKED.to_owned(), ..AuthzResult::default() }
+    } else {
+        authorize(context.server, &about, &attributes(&spec)).await?
+    };
     review.remove("status");
     let status = review.child("status");
     if result.allowed {

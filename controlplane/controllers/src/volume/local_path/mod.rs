@@ -52,6 +52,7 @@ pub(crate) struct LocalPathProvisioner {
     volumes: Cache<PersistentVolume>,
     classes: Cache<StorageClass>,
     pods: Cache<Pod>,
+    nodes: Cache<Node>,
     deployments: Cache<Deployment>,
     queue: WorkQueue<Key>,
 }
@@ -72,6 +73,7 @@ impl LocalPathProvisioner {
             volumes: informers.cache(),
             classes: informers.cache(),
             pods: informers.cache(),
+            nodes: informers.cache(),
             deployments: informers.cache(),
             queue: WorkQueue::new(Arc::clone(clock)),
         }

@@ -1,5 +1,7 @@
 //! The creation and growth of local-path volumes.
 
+use std::sync::Arc;
+
 use keelson_client::views::{Node, PersistentVolume, PersistentVolumeClaim, StorageClass, View, VolumeMode};
 use keelson_client::volume::local_path::NODE;
 use keelson_client::volume::{PROVISIONED_BY, SELECTED_NODE, STORAGE_PROVISIONER};
@@ -82,6 +84,12 @@ impl LocalPathProvisioner {
             self.report_failure(&claim.view, &cause).await;
             return Err(ApiError::new(cause));
         };
+        if let Some(other) = self.namesake(&node) {
+            let cause =
+                format!("node {selected:?} has the label {HOSTNAME} of node {other:?}: give it its own");
+            self.report_failure(&claim.view, &cause).await;
+            return Err(ApiError::new(cause));
+        }
         let volume = volume(&claim, &whole_class, &node, directory);
         match self.client.create(&PersistentVolume::path("", ""), &volume).await {
             Ok(_) => {
@@ -106,6 +114,17 @@ impl LocalPathProvisioner {
         let class = claim.class().unwrap_or_default();
         let message = format!("failed to provision volume with StorageClass {class:?}: {cause}");
         self.events.event(claim, EventType::Warning, "ProvisioningFailed", &message).await;
+    }
+
+    /// Another node whose host name this one has taken. A node writes that label and its directory itself, and the volume would be
+    /// a path of its choice on the other machine.
+    fn namesake(&self, node: &Node) -> Option<Arc<str>> {
+        let own = &node.metadata.name;
+        let hostname = node.metadata.labels.get(HOSTNAME).filter(|label| **label != **own)?;
+        let has_it = |other: &Arc<Node>| {
+            other.metadata.name != *own && other.metadata.labels.get(HOSTNAME) == Some(hostname)
+        };
+        self.nodes.list().into_iter().find(has_it).map(|other| Arc::clone(&other.metadata.name))
     }
 
     /// Gives a claim the size that it requests. A folder has no size, so only the objects change.

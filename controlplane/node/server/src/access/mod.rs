@@ -4,6 +4,7 @@
 //! - A request passes only on an explicit yes of the API server, fresh or cached. Errors are not cached.
 //! - Exec, attach, run and port-forward need the verb `create` with any method. The kubelet asks for `get` if the client is a
 //!   WebSocket, so there `get nodes/proxy`, which monitoring often has, runs commands in every container.
+//! - Another node's certificate may be revoked, so its rights are cached for seconds, and reviewed while its connection lasts.
 //!
 //! Source: k8s.io/kubernetes `pkg/kubelet/server/auth.go`, `cmd/kubelet/app/auth.go`.
 
@@ -11,12 +12,13 @@ mod cache;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use http::{Method, StatusCode, header};
 use keelson_client::{ApiError, Client, Clock};
-use keelson_edge::listener::ConnectionInfo;
+use keelson_edge::listener::{ConnectionInfo, Hangup};
+use keelson_kinds::node_keys::{KEY_EXTRA, USER_PREFIX};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
@@ -29,6 +31,8 @@ const AUTHENTICATED_TTL: Duration = Duration::from_secs(120);
 const UNAUTHENTICATED_TTL: Duration = Duration::from_secs(10);
 const AUTHORIZED_TTL: Duration = Duration::from_secs(300);
 const UNAUTHORIZED_TTL: Duration = Duration::from_secs(30);
+/// The lifetime of a decision about another node.
+const NODE_TTL: Duration = Duration::from_secs(3);
 /// The time for a review, with the wait for its turn.
 const REVIEW_TIMEOUT: Duration = Duration::from_secs(10);
 /// TokenReviews under way. Anyone can cause one, and they share the connection with the node's heartbeat.
@@ -42,6 +46,12 @@ struct User {
     uid: String,
     groups: Vec<String>,
     extra: BTreeMap<String, Vec<String>>,
+}
+
+impl User {
+    fn is_node(&self) -> bool {
+        self.username.starts_with(USER_PREFIX)
+    }
 }
 
 pub(crate) struct Access {
@@ -72,14 +82,25 @@ impl Access {
     }
 
     /// Lets a request pass, or gives the kubelet's refusal.
-    pub(crate) async fn check(&self, request: &Request) -> Result<(), Refusal> {
+    pub(crate) async fn check(self: &Arc<Self>, request: &Request) -> Result<(), Refusal> {
         let user = self.authenticate(request).await;
         let user = user.ok_or_else(|| Refusal(StatusCode::UNAUTHORIZED, "Unauthorized".to_owned()))?;
         let (verb, subresources) = attributes(&request.parts.method, request.path()[0]);
         let asked = format!("user={}, verb={verb}, resource=nodes", user.username);
         for subresource in subresources {
             match self.authorize(&user, verb, subresource).await {
-                Ok(true) => return Ok(()),
+                Ok(true) => {
+                    let hangup = request.parts.extensions.get::<Arc<Hangup>>();
+                    if let Some(hangup) = hangup.filter(|hangup| user.is_node() && hangup.claim()) {
+                        tokio::spawn(Arc::clone(self).supervise(
+                            user,
+                            verb,
+                            subresource,
+                            Arc::downgrade(hangup),
+                        ));
+                    }
+                    return Ok(());
+                }
                 Ok(false) => {}
                 Err(error) => {
                     tracing::warn!(%error, user = user.username, "cannot authorize a request to the node's port");
@@ -91,6 +112,23 @@ impl Access {
         }
         let why = format!("Forbidden ({asked}, subresource(s)=[{}])\n", subresources.join(" "));
         Err(Refusal(StatusCode::FORBIDDEN, why))
+    }
+
+    /// Closes a connection when its first request would be refused.
+    async fn supervise(
+        self: Arc<Self>,
+        user: Arc<User>,
+        verb: &str,
+        subresource: &str,
+        hangup: Weak<Hangup>,
+    ) {
+        loop {
+            self.clock.sleep(NODE_TTL).await;
+            let Some(hangup) = hangup.upgrade() else { return };
+            if self.authorize(&user, verb, subresource).await == Ok(false) {
+                return hangup.hang_up();
+            }
+        }
     }
 
     async fn authenticate(&self, request: &Request) -> Option<Arc<User>> {
@@ -115,7 +153,7 @@ impl Access {
             return None;
         }
         let credential = vec![format!("X509SHA256={}", identity.fingerprint)];
-        Some(User {
+        let mut user = User {
             username: identity.common_name.clone(),
             uid: String::new(),
             groups: identity
@@ -125,7 +163,11 @@ impl Access {
                 .chain(["system:authenticated".to_owned()])
                 .collect(),
             extra: [("authentication.kubernetes.io/credential-id".to_owned(), credential)].into(),
-        })
+        };
+        if user.is_node() {
+            user.extra.insert(KEY_EXTRA.to_owned(), vec![identity.key_fingerprint.clone()]);
+        }
+        Some(user)
     }
 
     async fn token_user(&self, token: &str) -> Result<Option<Arc<User>>, ApiError> {
@@ -167,11 +209,8 @@ impl Access {
         let path = "/apis/authorization.k8s.io/v1/subjectaccessreviews";
         let status = self.status_of(self.client.create(path, &review)).await?;
         let is_allowed = status["allowed"] == true && status["denied"] != true;
-        self.decisions.insert(
-            &question,
-            is_allowed,
-            now + if is_allowed { AUTHORIZED_TTL } else { UNAUTHORIZED_TTL },
-        );
+        let ttl = if is_allowed { AUTHORIZED_TTL } else { UNAUTHORIZED_TTL };
+        self.decisions.insert(&question, is_allowed, now + if user.is_node() { NODE_TTL } else { ttl });
         Ok(is_allowed)
     }
 

@@ -2,6 +2,7 @@
 //!
 //! # Invariants
 //! - A kubelet cannot steer workloads to its node: it may not change taints or restricted labels.
+//! - Beyond upstream, it cannot choose its pod CIDRs, which other nodes route to it.
 //!
 //! Source: k8s.io/kubernetes `plugin/pkg/admission/noderestriction` (`admitNode`); k8s.io/kubelet
 //! `pkg/apis/well_known_labels.go`.
@@ -14,7 +15,7 @@ use keelson_schema::go::quoted;
 use super::NodeRequest;
 use crate::StatusError;
 use crate::admission::Operation;
-use crate::admission::tree::{entries, list};
+use crate::admission::tree::{entries, list, text};
 
 /// Well-known labels that a kubelet may set.
 const KUBELET_LABELS: [&str; 11] = [
@@ -42,6 +43,13 @@ impl NodeRequest<'_, '_> {
             return self.forbid(&format!("node {node} is not allowed to modify node {}", quoted(name)));
         }
         let Some(new) = self.object else { return Ok(()) };
+        // An update of the status leaves the spec as it is.
+        if self.attributes.subresource().is_empty()
+            && has_pod_cidrs(new)
+            && !self.old.is_some_and(has_pod_cidrs)
+        {
+            return self.forbid(&format!("node {node} is not allowed to set spec.podCIDR or spec.podCIDRs"));
+        }
         let source = new.at(&["spec", "configSource"]);
         let labels = forbidden(new, self.old);
         match self.old.filter(|_| self.is(Operation::Update)) {
@@ -68,6 +76,11 @@ impl NodeRequest<'_, '_> {
             Some(_) => Ok(()),
         }
     }
+}
+
+/// Validation keeps them from changing once they are set.
+fn has_pod_cidrs(node: &Object) -> bool {
+    !text(node, &["spec", "podCIDR"]).is_empty() || !list(node, &["spec", "podCIDRs"]).is_empty()
 }
 
 fn same(new: &Object, old: &Object, path: &[&str]) -> bool {
