@@ -18,7 +18,7 @@ use crate::{
 
 pub(crate) const CLIENT_API_VERSION: HeaderName = HeaderName::from_static("client-api-version");
 const HAS_LEADER: HeaderName = HeaderName::from_static("hasleader");
-const GRPC_TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
+pub(crate) const GRPC_TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
 
 /// An admitted request.
 #[derive(Clone, Debug)]
@@ -84,8 +84,8 @@ fn check_client_version(headers: &HeaderMap) -> Result<(), WireError> {
     std::str::from_utf8(version.as_bytes()).map(drop).map_err(|_| errors::INVALID_CLIENT_API_VERSION)
 }
 
-/// Reads `grpc-timeout`: at most eight digits and a unit. Anything else counts as absent.
-fn client_timeout(headers: &HeaderMap) -> Option<Duration> {
+/// Reads `grpc-timeout`: at most eight digits and a unit. None for anything else.
+pub(crate) fn client_timeout(headers: &HeaderMap) -> Option<Duration> {
     let text = headers.get(GRPC_TIMEOUT)?.to_str().ok()?;
     let (digits, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
     if digits.is_empty() || digits.len() > 8 || !digits.bytes().all(|byte| byte.is_ascii_digit()) {

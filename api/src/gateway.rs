@@ -234,6 +234,10 @@ fn metadata(headers: &HeaderMap) -> MetadataMap {
             handed_on.append(name, value.clone());
         }
     }
+    // The gateway takes numbers that gRPC does not, and zero for no deadline.
+    if crate::call::client_timeout(&handed_on).is_none_or(|timeout| timeout.is_zero()) {
+        handed_on.remove(GRPC_TIMEOUT);
+    }
     MetadataMap::from_headers(handed_on)
 }
 

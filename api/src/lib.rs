@@ -34,6 +34,7 @@ pub mod snapshot;
 pub mod state;
 pub mod validate;
 
+mod gate;
 mod quota;
 mod transport;
 

@@ -10,6 +10,7 @@ mod router;
 
 mod auth;
 mod cluster;
+mod deadline;
 mod election;
 mod keep_alive;
 mod kv;

@@ -27,7 +27,7 @@ use keelson_raftstore::{
     consensus::{ApplyObserver, CallHandler, Consensus},
     lane::{Lane, LaneEnd},
 };
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tonic::Status;
 
 use crate::{
@@ -38,6 +38,7 @@ use crate::{
     divergence::KIND_HISTORY_HASH,
     edge::metrics::EtcdMetrics,
     errors,
+    gate::Gate,
     lease::{KIND_LEASE_RENEW, KIND_LEASE_TIME_TO_LIVE, LeaseChange, LeaseManager},
     measure::{self, Measures},
     options::ApiOptions,
@@ -96,9 +97,9 @@ pub struct Inner {
     pub(crate) disk_is_full: AtomicBool,
     pub(crate) tokens: Tokens,
     pub(crate) passwords: Passwords,
-    gates: [Arc<Semaphore>; 2],
+    gates: [Gate; 2],
     /// Snapshots are put together one at a time.
-    pub(crate) snapshot_gate: Arc<Semaphore>,
+    pub(crate) snapshot_gate: Gate,
     pub(crate) lifecycle: watch::Sender<Lifecycle>,
     measures: OnceLock<Measures>,
     /// Whether there was no leader for longer than an election takes.
@@ -137,7 +138,7 @@ impl AppState {
         let Parts { options, consensus, reader, hub, clock } = parts;
         let leases = LeaseManager::new(&options, consensus.clone(), reader.clone(), clock.clone());
         let quota = Quota::new(&options);
-        let gate = || Arc::new(Semaphore::new(options.range_concurrency.max(1)));
+        let gate = || Gate::new(options.range_concurrency);
         let gates = [gate(), gate()];
         let inner = Arc::new(Inner {
             tokens: Tokens::new(options.token_lifetime),
@@ -151,7 +152,7 @@ impl AppState {
             quota,
             disk_is_full: AtomicBool::new(false),
             gates,
-            snapshot_gate: Arc::new(Semaphore::new(1)),
+            snapshot_gate: Gate::new(1),
             lifecycle: watch::Sender::new(Lifecycle::default()),
             measures: OnceLock::new(),
             is_leaderless: AtomicBool::new(false),
@@ -281,17 +282,7 @@ impl Inner {
         T: Send + 'static,
         F: FnOnce() -> Result<T, Status> + Send + 'static,
     {
-        let permit =
-            self.gates[size as usize].clone().acquire_owned().await.map_err(|_| errors::STOPPED.status())?;
-        let work = tokio::task::spawn_blocking(move || {
-            let result = read();
-            drop(permit);
-            result
-        });
-        work.await.unwrap_or_else(|failure| {
-            tracing::error!(%failure, "a read panicked");
-            Err(Status::internal("read failed"))
-        })
+        self.gates[size as usize].run(read).await.unwrap_or_else(|| Err(Status::internal("read failed")))
     }
 
     /// Whether another member answers in time.

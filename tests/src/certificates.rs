@@ -61,7 +61,7 @@ impl Authority {
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         params.not_before = rcgen::date_time_ymd(2020, 1, 1);
         params.not_after = rcgen::date_time_ymd(2100, 1, 1);
-        let key = KeyPair::generate().expect("a key");
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
         Authority { issuer: CertifiedIssuer::self_signed(params, key).expect("a certificate") }
     }
 
@@ -91,7 +91,7 @@ impl Authority {
                 Err(_) => SanType::DnsName((*host).try_into().expect("a host name")),
             })
             .collect();
-        let key = KeyPair::generate().expect("a key");
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
         // Distinct without randomness of our own: the public key differs.
         let raw = key.public_key_raw();
         let serial = SerialNumber::from_slice(&raw[raw.len() - 12..]);

@@ -18,6 +18,7 @@ pub mod differential;
 pub mod dns;
 pub mod dynamic;
 pub mod environment;
+pub mod frames;
 pub mod golden;
 pub mod http;
 pub mod kubectl;

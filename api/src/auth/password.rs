@@ -4,27 +4,25 @@
 //! - At most half of the cores hash at a time, so that logins, which need no right, cannot keep the others from being served.
 //! - What is hashed has the form etcd writes.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
-use tokio::sync::Semaphore;
 use tonic::Status;
 
 use crate::errors;
+use crate::gate::Gate;
 
 /// Bytes of a password bcrypt looks at.
 const PASSWORD_BYTES_MAX: usize = 72;
 
 pub(crate) struct Passwords {
     cost: u32,
-    places: Arc<Semaphore>,
+    places: Gate,
 }
 
 impl Passwords {
     /// Hashes at `cost`, 4 to 31.
     pub(crate) fn new(cost: u32) -> Self {
         let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-        Passwords { cost, places: Arc::new(Semaphore::new((cores / 2).max(1))) }
+        Passwords { cost, places: Gate::new(cores / 2) }
     }
 
     /// The hash to be kept of a password.
@@ -51,16 +49,7 @@ impl Passwords {
     }
 
     async fn apart<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T, Status> {
-        let place = self.places.clone().acquire_owned().await.map_err(|_| errors::STOPPED.status())?;
-        let work = tokio::task::spawn_blocking(move || {
-            let result = work();
-            drop(place);
-            result
-        });
-        work.await.map_err(|failure| {
-            tracing::error!(%failure, "a password check panicked");
-            Status::internal("checking the password failed")
-        })
+        self.places.run(work).await.ok_or_else(|| Status::internal("checking the password failed"))
     }
 }
 

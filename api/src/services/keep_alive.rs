@@ -47,9 +47,9 @@ where
 {
     let (call, needs_leader) =
         state.admit_stream(request.headers(), request.extensions(), OnLearner::Refused)?;
-    transport::check_encoding(request.headers())?;
-    let requests = transport::messages(request.into_body(), state.options.message_bytes_max());
-    // A stream may outlive the deadline of its first request by far; each renewal gets the server's own timeout.
+    let encoding = transport::encoding(request.headers())?;
+    let requests = transport::messages(request.into_body(), encoding, state.options.message_bytes_max());
+    // The client's deadline is that of the whole stream; each renewal gets the server's own timeout.
     let call = Call { timeout: state.options.request_timeout(), ..call };
     let mut lifecycle = state.lifecycle();
     Ok(one_message::response(KeepAlive {

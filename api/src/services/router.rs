@@ -1,6 +1,6 @@
 //! One service for all methods of the client port.
 //!
-//! [`GrpcService`] routes by path and rewords transport errors.
+//! [`GrpcService`] checks the request's head, routes by path, keeps the deadline and rewords transport errors.
 //!
 //! # Invariants
 //! - A request of a known service is dispatched by one comparison of its path, without boxing its body.
@@ -26,12 +26,13 @@ use keelson_proto::v3electionpb::election_server::ElectionServer;
 use keelson_proto::v3lockpb::lock_server::LockServer;
 use prost::Message;
 use prost_types::FileDescriptorSet;
-use tonic::{body::Body, service::Routes};
+use tonic::{body::Body, codec::CompressionEncoding::Gzip, service::Routes};
 use tower::Service;
 
 use super::{
     auth::AuthService,
     cluster::ClusterService,
+    deadline,
     election::ElectionService,
     keep_alive,
     kv::{self, KvService},
@@ -44,7 +45,7 @@ use super::{
 };
 use crate::{
     state::AppState,
-    transport::{translate, unknown_service},
+    transport::{check_head, translate, unknown_service},
 };
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
@@ -78,6 +79,7 @@ pub fn routes(state: AppState) -> Result<GrpcService, tonic_reflection::server::
     macro_rules! limited {
         ($server:ident, $service:expr) => {
             $server::new($service)
+                .accept_compressed(Gzip)
                 .max_decoding_message_size(bytes_max)
                 .max_encoding_message_size(i32::MAX as usize)
         };
@@ -105,9 +107,9 @@ fn others() -> Result<axum::Router, tonic_reflection::server::Error> {
             .register_file_descriptor_set(schema.clone())
             .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
     };
-    let routes = Routes::new(health)
-        .add_service(descriptors().build_v1()?)
-        .add_service(descriptors().build_v1alpha()?);
+    let routes = Routes::new(health.accept_compressed(Gzip))
+        .add_service(descriptors().build_v1()?.accept_compressed(Gzip))
+        .add_service(descriptors().build_v1alpha()?.accept_compressed(Gzip));
     Ok(routes.prepare().into_axum_router().fallback(unknown_service))
 }
 
@@ -125,8 +127,19 @@ where
     }
 
     fn call(&mut self, request: Request<B>) -> ResponseFuture {
+        let timeout = match check_head(&request) {
+            Ok(timeout) => timeout,
+            Err((code, status)) => {
+                let mut refusal = status.into_http();
+                *refusal.status_mut() = code;
+                return ResponseFuture(Box::pin(std::future::ready(Ok(refusal))));
+            }
+        };
+        // These wait only for consensus, which has the timeout too; a second timer would cost each of them.
+        let timeout = timeout
+            .filter(|_| !matches!(request.uri().path(), range::PATH | kv::PUT | kv::TXN | kv::DELETE_RANGE));
         let service = request.uri().path().trim_start_matches('/').split('/').next().unwrap_or_default();
-        ResponseFuture(match service {
+        let call: BoxFuture = match service {
             "etcdserverpb.KV" => match request.uri().path() {
                 range::PATH => Box::pin(range::call(self.state.clone(), request)),
                 range_stream::PATH => Box::pin(range_stream::call(self.state.clone(), request)),
@@ -154,6 +167,10 @@ where
                 let answer = self.others.call(request.map(Body::new));
                 Box::pin(async move { answer.await.map(|response| response.map(Body::new)) })
             }
+        };
+        ResponseFuture(match timeout {
+            Some(timeout) => Box::pin(deadline::limit(call, self.state.clock.sleep(timeout))),
+            None => call,
         })
     }
 }

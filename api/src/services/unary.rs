@@ -48,7 +48,7 @@ where
     B::Error: Into<BoxError> + Send + 'static,
     M: Message + Default + 'static,
 {
-    transport::check_encoding(request.headers())?;
+    let encoding = transport::encoding(request.headers())?;
     let (parts, body) = request.into_parts();
     let (mut body, bytes_max) = (Box::pin(body), state.options.message_bytes_max());
     let first = body.frame().await;
@@ -64,7 +64,7 @@ where
     let message = Box::pin(async move {
         let rest = first.is_some().then(|| BodyStream::new(body));
         let frames = StreamBody::new(stream::iter(first).chain(stream::iter(rest).flatten()));
-        let mut messages = transport::messages::<M, _>(frames, bytes_max);
+        let mut messages = transport::messages::<M, _>(frames, encoding, bytes_max);
         let message =
             messages.message().await?.ok_or_else(|| Status::internal("Missing request message."))?;
         // Read to the end of the stream, or the transport would reset it.

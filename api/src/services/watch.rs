@@ -32,12 +32,12 @@ where
     }
     let (call, needs_leader) =
         state.admit_stream(request.headers(), request.extensions(), OnLearner::Refused)?;
-    transport::check_encoding(request.headers())?;
+    let encoding = transport::encoding(request.headers())?;
     // Here a login this member has not applied yet is waited for; one that is wrong is told to each watch.
     let _ = state.visitor(&call).await;
     if state.is_isolated(&*state.view()) {
         return Err(errors::CORRUPT.into());
     }
-    let requests = transport::messages(request.into_body(), state.options.message_bytes_max());
+    let requests = transport::messages(request.into_body(), encoding, state.options.message_bytes_max());
     Ok(one_message::response(WatchBody::new(state, requests, call, needs_leader)))
 }

@@ -88,16 +88,16 @@ pub fn stream(state: AppState) -> SnapshotStream {
 }
 
 async fn build(state: AppState, version: String) -> Result<Sending, SnapshotError> {
-    let permit = state.snapshot_gate.clone().acquire_owned().await.map_err(|_| SnapshotError::GivenUp)?;
+    let gate = state.snapshot_gate.clone();
     let given_up = Arc::new(AtomicBool::new(false));
     let _guard = GiveUp(given_up.clone());
-    blocking(move || {
+    gate.run(move || {
         let (file, bytes) =
             contents::write(&*state.view(), &version, &state.options.snapshot_dir, &given_up)?;
-        drop(permit);
         Ok(Sending { file, bytes, sent: 0, digest: Sha256::new() })
     })
     .await
+    .unwrap_or(Err(SnapshotError::GivenUp))
 }
 
 impl Sending {

@@ -344,7 +344,7 @@ fn a_loaded_image_runs_without_a_registry() {
 #[test]
 fn trap_21_an_agent_with_an_expired_certificate_says_so() {
     let folder = tempfile::tempdir().unwrap();
-    let key = rcgen::KeyPair::generate().unwrap();
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let mut params = rcgen::CertificateParams::default();
     params.not_after = rcgen::date_time_ymd(2020, 2, 3);
     fs::write(folder.path().join("node.pem"), params.self_signed(&key).unwrap().pem() + &key.serialize_pem())

@@ -21,5 +21,6 @@ mod port;
 mod probes;
 mod runtime;
 mod servers;
+mod slow_readers;
 mod stories;
 mod volumes;

@@ -16,6 +16,7 @@ mod metrics;
 mod profiles;
 mod ranges;
 mod transactions;
+mod transport;
 mod upstream_bugs;
 mod watches;
 mod websockets;

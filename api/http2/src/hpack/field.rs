@@ -66,7 +66,7 @@ impl Name {
         let field = match &self.kind {
             Kind::Method => Method::from_bytes(&value).ok().map(Field::Method),
             Kind::Scheme => Scheme::try_from(&value[..]).ok().map(Field::Scheme),
-            Kind::Authority => Authority::from_maybe_shared(value).ok().map(Field::Authority),
+            Kind::Authority => authority(value).map(Field::Authority),
             Kind::Path if value.is_empty() => None,
             Kind::Path => PathAndQuery::from_maybe_shared(value).ok().map(Field::Path),
             Kind::Regular(name) if name == header::TE && value != "trailers" => None,
@@ -77,6 +77,13 @@ impl Name {
         };
         Entry { name: self, field: field.unwrap_or(Field::Malformed), bytes }
     }
+}
+
+/// gRPC clients put any text there, such as `#initially=[host:port]`, and grpc-go takes it. One that is no host and port becomes a
+/// name that no host has.
+fn authority(value: Bytes) -> Option<Authority> {
+    let stand_in = || HeaderValue::from_bytes(&value).is_ok().then(|| Authority::from_static("invalid"));
+    Authority::from_maybe_shared(value.clone()).ok().or_else(stand_in)
 }
 
 /// Whether a field is about an HTTP/1.1 connection, which HTTP/2 forbids.

@@ -75,6 +75,8 @@ pub struct Session<S: Service<Request<RequestBody>>, B> {
     receive_window_bytes: u32,
     /// Released bytes that are not yet back in the receive window.
     released_bytes: u32,
+    /// The streams that were reset for a fault of the peer.
+    faults: u32,
 }
 
 impl<S, B> Session<S, B>
@@ -118,6 +120,7 @@ where
             stream_send_window_bytes: WINDOW_BYTES_FIRST.into(),
             receive_window_bytes: settings.connection_window_bytes,
             released_bytes: 0,
+            faults: 0,
         }
     }
 
@@ -188,6 +191,7 @@ where
     /// Ends a stream at once.
     fn reset(&mut self, id: u32, code: Code) {
         self.streams.remove(&id);
+        self.faults += u32::from(!matches!(code, Code::NoError | Code::RefusedStream | Code::Internal));
         self.output.reset(id, code);
     }
 }

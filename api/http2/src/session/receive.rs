@@ -21,6 +21,8 @@ use crate::head::{Fault, Head};
 
 /// A block up to so many times the limit of a head is still read, to answer it with 431.
 const BLOCK_FACTOR_MAX: usize = 2;
+/// The streams of a connection that may break the protocol, as in the library h2 (CVE-2025-8671).
+const FAULTS_MAX: u32 = 1024;
 const PRIORITY_BYTES: usize = 5;
 const SETTING_BYTES: usize = 6;
 const GOAWAY_BYTES_MIN: usize = 8;
@@ -71,6 +73,9 @@ where
         while let Some(frame) = Frame::parse(&bytes[used..])? {
             used += HEAD_BYTES + frame.payload.len();
             self.frame(frame)?;
+            if self.faults > FAULTS_MAX {
+                return Err(Code::EnhanceYourCalm.because("too many streams had to be reset"));
+            }
         }
         Ok(used)
     }

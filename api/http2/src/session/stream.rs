@@ -2,7 +2,8 @@
 //!
 //! # Invariants
 //! - A call is polled whenever it is woken, since it may hold what other connections wait for.
-//! - A body is polled only when its last frame has left and the output has room.
+//! - A body is polled only when its last frame has left and the output has room. So it must not hold, or queue for, anything
+//!   that is shared.
 //!
 //! Source: RFC 9113 sections 6.9 and 8.1.
 

@@ -91,6 +91,7 @@ fn faults_end_their_stream_or_connection_with_the_code_of_the_rfc() {
         ("an upper-case name", with(b"\0\x01A\0"), RST_STREAM, 1),
         ("a field of HTTP/1.1", with(b"\0\x07upgrade\0"), RST_STREAM, 1),
         ("a line end in a value", with(b"\0\x01a\x01\n"), RST_STREAM, 1),
+        ("a line end in the authority", with(b"\x01\x01\n"), RST_STREAM, 1),
         ("two paths", with(b"\x84"), RST_STREAM, 1),
         ("no path", open(1, b"\x83\x86"), RST_STREAM, 1),
         ("a short body", [with(b"\x0f\x0d\x012"), frame(DATA, 1, 1, b"x")].concat(), RST_STREAM, 1),
@@ -141,4 +142,28 @@ fn endless_bodies_take_turns_and_are_polled_no_further_than_the_peer_reads() {
     let before = polls.load(Ordering::Relaxed);
     (0..100).for_each(|_| session.advance());
     assert!(polls.load(Ordering::Relaxed) - before <= 8, "nothing was sent meanwhile");
+}
+
+#[test]
+fn a_peer_that_has_its_streams_reset_without_end_loses_its_connection() {
+    let mut session = greeted(tower::service_fn(echo), SETTINGS);
+    let mut provoke = |number: u32| {
+        let stream = 2 * number + 1;
+        answers(&mut session, &[open(stream, NEVER), frame(WINDOW_UPDATE, 0, stream, &[0; 4])].concat())
+            .pop()
+            .unwrap()
+    };
+    assert!((0..1024).all(|number| provoke(number).0 == RST_STREAM));
+    let (kind, _, payload) = provoke(1024);
+    assert_eq!((kind, payload[7]), (GOAWAY, 11));
+}
+
+#[test]
+fn the_authority_of_etcds_client_3_5_0_is_served() {
+    // `#initially=[127.0.0.1:2379]` in the Huffman code, and then from the table.
+    const LITERAL: &[u8] = b"A\x96\xff\xa3Td\x98tQ\xea\x0f\xfd\x84N\xae\x05\xc0\xb8n\t\x97_\xff\xe7";
+    let mut session = greeted(tower::service_fn(echo), SETTINGS);
+    for (stream, authority) in [(1, LITERAL), (3, b"\xbe")] {
+        assert_eq!(answers(&mut session, &open(stream, &[ROOT, authority].concat()))[0].0, HEADERS);
+    }
 }
