@@ -26,7 +26,7 @@ fn paths_named_in_documents_exist() {
 
 #[test]
 fn the_documents_that_readers_look_for_exist() {
-    let wanted = ["README.md", "CHANGELOG.md", "ARCHITECTURE.md", "LICENSE", "deny.toml"];
+    let wanted = ["README.md", "CHANGELOG.md", "ARCHITECTURE.md", "SECURITY.md", "LICENSE", "deny.toml"];
     let missing = wanted.iter().filter(|path| !repository::root().join(path).exists());
     report(missing.map(|path| format!("{path} is missing: write it")).collect());
 }
@@ -62,4 +62,16 @@ fn tests_named_beside_the_rules_exist() {
             .map(|name| format!("docs/rules.md names {name}, which no source has"))
             .collect(),
     );
+}
+
+#[test]
+fn tests_named_in_the_trust_model_exist() {
+    let sources = repository::files(&[".rs"]);
+    let page = std::fs::read_to_string(repository::root().join("docs/security.md")).unwrap();
+    let is_test = |name: &&str| {
+        name.contains('_') && name.bytes().all(|byte| byte == b'_' || byte.is_ascii_alphanumeric())
+    };
+    let exists = |name: &str| sources.iter().any(|file| file.text.contains(&format!("fn {name}(")));
+    let missing = page.split('`').skip(1).step_by(2).filter(is_test).filter(|name| !exists(name));
+    report(missing.map(|name| format!("docs/security.md names {name}, which no source has")).collect());
 }
