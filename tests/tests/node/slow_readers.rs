@@ -2,10 +2,8 @@
 
 use std::path::Path;
 use std::process::Stdio;
-use std::time::Duration;
 
 use keelson_edge::tls::{ClientTls, TlsSettings};
-use keelson_tests::clock::pause;
 use keelson_tests::frames::{Call, large_store_calls, read_part};
 use serde_json::json;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -79,8 +77,11 @@ fn no_stalled_reader_of_any_port_delays_another_client() {
             for (address, call) in &calls {
                 stalled.push(read_part(connect(address, &slow).await, call, 12, 1).await);
             }
-            // The time in which the sockets fill.
-            pause(Duration::from_secs(2)).await;
+            // Calls take turns, so the sockets fill while another client reads several times as much as one holds, from each port.
+            for port in calls.chunk_by(|one, next| one.0 == next.0) {
+                let (address, largest) = &port[0];
+                read_part(connect(address, &other).await, largest, 4, 32_000_000).await;
+            }
             for (address, call) in &calls {
                 // More than any refusal has.
                 read_part(connect(address, &other).await, call, 1, 1000).await;

@@ -140,8 +140,8 @@ async fn a_reader_that_stalls_in_any_large_call_of_the_store_delays_no_other() {
         let calls = frames::large_store_calls("k");
         for stalled in &calls {
             let _stalled = frames::read_part(connect(cluster).await, stalled, 16, 1).await;
-            // The time in which its socket fills.
-            pause(Duration::from_millis(500)).await;
+            // Calls take turns, so its socket fills while another client reads several times as much as that holds.
+            frames::read_part(connect(cluster).await, &calls[0], 4, 40_000_000).await;
             for call in &calls {
                 frames::read_part(connect(cluster).await, call, 1, 100_000).await;
             }

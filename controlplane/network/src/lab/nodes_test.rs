@@ -303,7 +303,7 @@ fn the_annotations_of_a_node_affect_only_the_traffic_to_it() {
                 json!({ "network.keelson.dev/addresses": address, "network.keelson.dev/mtu": "576", HOST_ROUTES: "off" });
         });
     }
-    n0.await_peers(3);
+    n0.await_routes(3);
     let client = n0.pod("client");
     assert!(client.enter(|| ip("link show eth0")).contains("mtu 1350 "));
     assert!(n0.ip("route show 10.244.2.0/24").contains("mtu 526"));

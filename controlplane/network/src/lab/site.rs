@@ -136,9 +136,6 @@ impl Site {
             std::array::from_fn(|number| self.machine(number as u8, places[number]));
         machines.iter_mut().for_each(|machine| self.start(machine));
         machines.iter().for_each(|machine| machine.await_peers(N - 1));
-        let has_confirmed =
-            |machine: &Machine| machine.agent().1.echo.topology.borrow().unconfirmed.is_empty();
-        until("the confirmation of all addresses", || machines.iter().all(has_confirmed));
         machines
     }
 
@@ -175,8 +172,16 @@ impl Machine {
         self.agent = None;
     }
 
-    /// Waits until the routes to this number of peers are written, and new pods get their MTU.
+    /// Waits until all is written for this number of running peers, whose addresses are confirmed last.
     pub(super) fn await_peers(&self, count: usize) {
+        self.await_routes(count);
+        until("the confirmation of all addresses", || {
+            self.agent().1.echo.topology.borrow().unconfirmed.is_empty()
+        });
+    }
+
+    /// Waits until the routes to this number of peers are written, and new pods get their MTU.
+    pub(super) fn await_routes(&self, count: usize) {
         until("routes to the peers", || self.agent().1.echo.topology.borrow().contacts.len() == count);
     }
 
