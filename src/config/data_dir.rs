@@ -33,6 +33,7 @@ const HARMLESS: &[&str] = &[
     "cluster.json",
     "cluster.json.new",
     FORCED,
+    "forced-new-cluster.new",
     "lost+found",
 ];
 
@@ -77,6 +78,7 @@ mod tests {
     fn a_folder_of_others_is_left_alone() {
         let folder = tempfile::tempdir().unwrap();
         std::fs::create_dir(folder.path().join("certificates")).unwrap();
+        std::fs::write(folder.path().join(FORCED).with_added_extension("new"), b"").unwrap();
         assert!(check_ours(folder.path()).is_ok());
         std::fs::write(folder.path().join("thesis.tex"), b"x").unwrap();
         assert!(check_ours(folder.path()).is_err());
