@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use keelson_apiserver::streams::is_global_unicast;
 use keelson_client::views::{EndpointSlice, Node, Service, View};
 use keelson_client::{
     ApiError, Cache, Client, Clock, DeleteOptions, Event, IgnoreNotFound, Informers, Selection,
@@ -21,7 +22,6 @@ use serde_json::{Value, json};
 use tokio::sync::Notify;
 
 use crate::components::Component;
-use crate::machine;
 
 const NAMESPACE: &str = "kube-system";
 const SERVICE: &str = "kube-dns";
@@ -167,7 +167,7 @@ fn next_step(
 /// Whether the slice can hold an endpoint. A node writes its own, and an invalid one would cost all the others theirs.
 fn is_usable(endpoint: SocketAddr) -> bool {
     let address = endpoint.ip();
-    endpoint.port() == PORT && address == address.to_canonical() && machine::is_routable(address)
+    endpoint.port() == PORT && address == address.to_canonical() && is_global_unicast(address)
 }
 
 fn service(address: IpAddr) -> Value {

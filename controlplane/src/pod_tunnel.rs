@@ -11,10 +11,9 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 
 use ipnet::IpNet;
+use keelson_apiserver::streams::is_global_unicast;
 use keelson_client::views::Node;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-
-use crate::machine;
 
 /// The annotation of a Node with the built-in pod network: the port of its agent's `/dial`.
 const DIAL_PORT: &str = "network.keelson.dev/dial-port";
@@ -32,7 +31,7 @@ pub(crate) fn agent(
     let owners = nodes.iter().filter(|node| is_in_pod_range(node, pod));
     let node = owners.min_by_key(|node| (node.metadata.creation_timestamp, &node.metadata.name))?;
     let port = node.metadata.annotations.get(DIAL_PORT)?.parse().ok()?;
-    let address = internal_ips(node).find(|address| machine::is_routable(*address))?;
+    let address = internal_ips(node).find(|address| is_global_unicast(*address))?;
     let is_own = |source| {
         let mut announced = nodes.iter().filter(|other| other.metadata.annotations.get(DIAL_PORT).is_some());
         // Any node can report this machine's address. One that runs here and has peers has the first of its pod range here too.

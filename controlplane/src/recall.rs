@@ -13,14 +13,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt as _;
-use keelson_apiserver::streams::{Network, Peer, Trust};
+use keelson_apiserver::streams::{Network, Peer, Trust, is_global_unicast};
 use keelson_client::Client;
 use keelson_edge::clock;
 use serde_json::Value;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::watch;
-
-use crate::machine;
 
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
 /// The header that the node agent's port reads.
@@ -97,7 +95,7 @@ fn port_of(node: &Value) -> Option<Peer> {
         addresses.iter().find(|one| one["type"] == "InternalIP")?["address"].as_str()?.parse().ok()?;
     let port = u16::try_from(node["status"]["daemonEndpoints"]["kubeletEndpoint"]["Port"].as_u64()?).ok()?;
     // Its certificate may have expired for want of a server, and the call holds no secret.
-    (port > 0 && machine::is_routable(host)).then(|| Peer {
+    (port > 0 && is_global_unicast(host)).then(|| Peer {
         host: host.to_string(),
         port,
         resolved: None,

@@ -35,6 +35,7 @@ pub use network::{Kubelets, Network, Nowhere, Peer, Stream, Trust};
 pub use proxied::ClientAddress;
 pub(crate) use proxied::ProxiedRequest;
 pub(crate) use proxy::PATH_ESCAPES;
+pub use proxy::backends::is_global_unicast;
 
 use std::fmt;
 use std::num::NonZeroU64;

@@ -72,7 +72,7 @@ impl StreamRequest<'_> {
             Some(address) => vec![address],
             None => self.network().resolve(&kubelet.host).await.map_err(StatusError::bad_request)?,
         };
-        if !found.iter().all(|address| is_proxyable(*address)) {
+        if !found.iter().all(|address| is_global_unicast(*address)) {
             return Err(StatusError::bad_request("address not allowed"));
         }
         // This server's certificate is for kubelets alone.
@@ -93,7 +93,7 @@ impl StreamRequest<'_> {
         };
         self.check_not_simulated(&pod).await?;
         let address = addresses(&pod).next().unwrap_or_default();
-        if !address.parse().is_ok_and(is_proxyable) {
+        if !address.parse().is_ok_and(is_global_unicast) {
             return Err(StatusError::bad_request("address not allowed"));
         }
         name.at(address, &port)
@@ -165,8 +165,8 @@ fn addresses(pod: &Object) -> impl Iterator<Item = &str> {
     all.iter().filter_map(|one| one.as_object()?.str("ip"))
 }
 
-/// Whether an address may be proxied to: not loopback, unspecified, link-local, broadcast or multicast.
-fn is_proxyable(address: IpAddr) -> bool {
+/// Whether an address that a node or pod reports may be called: not loopback, unspecified, link-local, broadcast or multicast.
+pub fn is_global_unicast(address: IpAddr) -> bool {
     let address = address.to_canonical();
     let of_link = match address {
         IpAddr::V4(address) => address.is_link_local() || address.is_broadcast(),

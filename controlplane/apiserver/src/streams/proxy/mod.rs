@@ -6,7 +6,7 @@
 //!
 //! Source: k8s.io/apimachinery `util/proxy` (`upgradeaware.go`, `transport.go`); Go, `net/http/httputil` (`ReverseProxy`).
 
-mod backends;
+pub(super) mod backends;
 mod links;
 mod urls;
 

@@ -12,6 +12,7 @@ mod references;
 
 pub use graph::NodeGraph;
 
+use keelson_kinds::node_keys::USER_PREFIX;
 use keelson_schema::go::quoted;
 
 use super::Attributes;
@@ -21,8 +22,6 @@ use graph::VertexType;
 
 /// The group of all nodes.
 const GROUP: &str = "system:nodes";
-/// Prefix of the usernames of nodes.
-const USER: &str = "system:node:";
 /// The namespace of node heartbeat Leases.
 const LEASES: &str = "kube-node-lease";
 
@@ -41,7 +40,7 @@ pub async fn authorize(
     if !is_node(caller) {
         return Ok(Err(String::new()));
     }
-    let node = &caller.user[USER.len()..];
+    let node = &caller.user[USER_PREFIX.len()..];
     if node.is_empty() {
         return Ok(Err(format!("unknown node for user {}", quoted(&caller.user))));
     }
@@ -60,7 +59,7 @@ pub async fn authorize(
 
 /// Whether a user is a node.
 pub(super) fn is_node(caller: &Identity) -> bool {
-    caller.user.starts_with(USER) && caller.is_in_group(GROUP)
+    caller.user.starts_with(USER_PREFIX) && caller.is_in_group(GROUP)
 }
 
 /// The check that a request needs.

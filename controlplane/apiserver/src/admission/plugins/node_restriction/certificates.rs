@@ -8,7 +8,7 @@ use keelson_kinds::csr::CertificateRequest;
 use keelson_schema::go::quoted;
 use keelson_schema::{Object, Value};
 
-use super::{NODE_USER_PREFIX, NodeRequest};
+use super::{NodeRequest, USER_PREFIX};
 use crate::StatusError;
 use crate::access::authorize::Attributes;
 use crate::admission::Operation;
@@ -31,8 +31,8 @@ impl NodeRequest<'_, '_> {
         };
         match CertificateRequest::read(pem) {
             Err(why) => self.forbid(&format!("unable to parse csr: {why}")),
-            Ok(request) if request.common_name.strip_prefix(NODE_USER_PREFIX) != Some(self.node) => {
-                self.forbid(&format!("can only create a node CSR with CN={NODE_USER_PREFIX}{}", self.node))
+            Ok(request) if request.common_name.strip_prefix(USER_PREFIX) != Some(self.node) => {
+                self.forbid(&format!("can only create a node CSR with CN={USER_PREFIX}{}", self.node))
             }
             Ok(_) => Ok(()),
         }

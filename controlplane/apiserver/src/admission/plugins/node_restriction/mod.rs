@@ -11,6 +11,7 @@ mod pods;
 mod tokens;
 
 use async_trait::async_trait;
+use keelson_kinds::node_keys::USER_PREFIX;
 use keelson_schema::go::quoted;
 use keelson_schema::{Object, Value};
 
@@ -19,7 +20,6 @@ use crate::access::Identity;
 use crate::admission::tree::text;
 use crate::admission::{AdmissionAttributes, Operation, Plugin, TxnExtras};
 
-const NODE_USER_PREFIX: &str = "system:node:";
 const NODES_GROUP: &str = "system:nodes";
 
 pub(super) struct NodeRestriction;
@@ -34,7 +34,7 @@ struct NodeRequest<'a, 'b> {
 
 /// The node name of a kubelet; `None` for other users.
 fn node_of(who: &Identity) -> Option<&str> {
-    who.user.strip_prefix(NODE_USER_PREFIX).filter(|_| who.is_in_group(NODES_GROUP))
+    who.user.strip_prefix(USER_PREFIX).filter(|_| who.is_in_group(NODES_GROUP))
 }
 
 #[async_trait]
