@@ -172,6 +172,11 @@ impl Installation {
         }
     }
 
+    /// The folder with a bundle for each of containerd's tasks.
+    pub(crate) fn tasks_dir(&self) -> PathBuf {
+        self.state_dir.join("containerd/io.containerd.runtime.v2.task/k8s.io")
+    }
+
     /// The shims of this containerd: one for each running pod.
     pub(crate) fn shims(&self) -> Vec<Process> {
         Process::find("containerd-shim", "-address", &self.socket())

@@ -5,13 +5,14 @@
 
 use std::ffi::OsStr;
 use std::fs;
+use std::io;
 use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
 use std::time::Duration;
 
 use keelson_client::Clock;
-use rustix::process::{Pid, PidfdFlags, Signal};
+use rustix::process::{Pid, PidfdFlags, PidfdGetfdFlags, Signal};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
@@ -49,6 +50,14 @@ impl Process {
         let pids = entries.filter_map(|entry| Pid::from_raw(entry.file_name().to_str()?.parse().ok()?));
         // Again with the pidfd open: the PID may have been reused meanwhile.
         pids.filter(is_wanted).filter_map(Process::open).filter(|found| is_wanted(&found.pid)).collect()
+    }
+
+    /// Copies of its descriptors, in their order; none before Linux 5.6.
+    pub(crate) fn descriptors(&self) -> io::Result<impl Iterator<Item = OwnedFd>> {
+        Ok(fs::read_dir(format!("/proc/{}/fd", self.pid))?.filter_map(|entry| {
+            let number = entry.ok()?.file_name().to_str()?.parse().ok()?;
+            rustix::process::pidfd_getfd(self.handle.get_ref(), number, PidfdGetfdFlags::empty()).ok()
+        }))
     }
 
     /// Completes when it has ended.

@@ -146,7 +146,7 @@ async fn remove_cgroups(installation: &Installation, clock: &dyn Clock) -> Resul
 
 /// The sockets that killed shims leave in the folder of all containerds. Each is named by a hash of its containerd and its task.
 fn shim_sockets(installation: &Installation) -> Vec<PathBuf> {
-    let tasks = fs::read_dir(installation.state_dir.join("containerd/io.containerd.runtime.v2.task/k8s.io"));
+    let tasks = fs::read_dir(installation.tasks_dir());
     let socket = |task: fs::DirEntry| {
         let name = installation.socket().join("k8s.io").join(task.file_name());
         Path::new("/run/containerd/s").join(sha256(name.as_os_str().as_encoded_bytes()))

@@ -62,8 +62,9 @@ impl Created {
             let restarts = one["restartCount"].as_u64().expect("a count");
             let (last, end) = (&one["lastState"]["terminated"], &one["state"]["terminated"]);
             let has_failed = !end.is_null() && end["exitCode"] != 0;
-            let is_caused = (restarts == 0 && last.is_null() || is_interrupted(last))
-                && (!has_failed || is_interrupted(end));
+            let ends_itself = self.expected == "job" || one["name"] == "init";
+            let is_caused = (restarts == 0 && last.is_null() || is_interrupted(last, ends_itself))
+                && (!has_failed || is_interrupted(end, ends_itself));
             assert!(is_caused, "{}: {one}", self.name());
             if restarts > 0 || has_failed || !last.is_null() {
                 println!("interrupted: {}: {}", self.name(), if has_failed { end } else { last });
@@ -102,18 +103,20 @@ impl Created {
 }
 
 /// Whether containerd itself has given up a run because of a kill: it kills a process whose start loses its caller, and forgets an
-/// exit if it is killed while no agent listens.
-fn is_interrupted(end: &Value) -> bool {
+/// exit if it is killed while no agent listens. A program that never ends has no exit to forget.
+fn is_interrupted(end: &Value, ends_itself: bool) -> bool {
     let message = text(&end["message"]);
     let has_lost_its_caller =
         message.starts_with("failed to start containerd task") && message.contains("context canceled");
-    end["reason"] == "StartError" && has_lost_its_caller || end["reason"] == "Unknown"
+    end["reason"] == "StartError" && has_lost_its_caller || end["reason"] == "Unknown" && ends_itself
 }
 
 #[test]
 fn trap_16_random_kills_run_no_container_twice_lose_none_and_restart_none() {
     own_world(|| {
         let (kills, seed) = (number("KEELSON_TEST_NODE_KILLS", 15), number("KEELSON_TEST_SEED", 7));
+        // Shown only after a failure, where these words forbid a second try.
+        println!("any failure of this test is a broken promise");
         let mut random = Random::new(seed);
         let cluster = Cluster::apart(&[]);
         let space = cluster.namespace();

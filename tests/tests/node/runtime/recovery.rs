@@ -1,5 +1,6 @@
 //! A node whose agent, containerd or whole machine has restarted.
 
+use keelson_cri::v1::PodSandboxState;
 use serde_json::json;
 
 use super::{
@@ -7,6 +8,42 @@ use super::{
     trace_becomes, traced,
 };
 use crate::harness::{Cluster, Part, own_world, sh, text, until};
+
+/// containerd unlinks the socket of a shim that seems slow, and starts the pod's next container in a second one.
+#[test]
+fn trap_16_pods_whose_shims_have_lost_their_sockets_outlive_containerd() {
+    own_world(|| {
+        let cluster = Cluster::apart(&[]);
+        let space = cluster.namespace();
+        space.run(&traced(&space, "nameless", "note app; await end; note end; exit 3"));
+        let mut split = traced(&space, "split", "note app; await end; note end; exit 3");
+        split["spec"]["initContainers"] = json!([container("init", "note init; await go")]);
+        space.create(&split);
+        trace_becomes(&space, "split", "init");
+        sh("rm /run/containerd/s/*");
+        allow(&space, "split", "go");
+        space.ready("split");
+
+        cluster.restart(Part::Containerd);
+        // The addresses of the first repair end with their agent.
+        cluster.restart(Part::Agent);
+        cluster.restart(Part::Containerd);
+        for (name, expected) in [("nameless", "app end app"), ("split", "init app end app")] {
+            let pod = space.get(&format!("pods/{name}"));
+            let states: Vec<_> = sandboxes(&cluster, Some(&pod)).iter().map(|one| one.state()).collect();
+            assert_eq!(
+                states,
+                [PodSandboxState::SandboxReady],
+                "broken promise: {name} has lost its sandbox"
+            );
+            allow(&space, name, "end");
+            trace_becomes(&space, name, expected);
+            space.becomes(&format!("pods/{name}"), &format!("{APP}/lastState/terminated/exitCode"), 3);
+            space.delete(&format!("pods/{name}?gracePeriodSeconds=0"));
+            await_no_remains(&cluster, &pod);
+        }
+    });
+}
 
 #[test]
 fn trap_13_restart_count_and_previous_log_outlive_collection_and_the_agent() {

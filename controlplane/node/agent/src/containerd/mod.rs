@@ -6,6 +6,7 @@
 
 mod config;
 pub(crate) mod programs;
+mod shims;
 
 use std::fs::{self, OpenOptions};
 use std::io;
@@ -91,6 +92,8 @@ async fn ensure(installation: &Installation, clock: &dyn Clock) -> Result<Proces
     if !fs::read_to_string(&path).is_ok_and(|old| old == text) {
         stop(installation, clock).await;
     }
+    // Open until containerd has connected to the shims.
+    let _sockets = shims::repair_addresses(installation);
     let process = match running(installation).into_iter().next() {
         Some(adopted) => {
             tracing::info!(pid = %adopted.pid, "adopting the running containerd");
