@@ -123,6 +123,24 @@ pub struct Server {
     pub(crate) shutdown: Shutdown,
 }
 
+/// States that [`Server`] is `Send` and `Sync`, and has the compiler check that once. Left to itself, it walks all the server's types
+/// again for each `async_trait` method that holds one, which doubles the time of checking this crate.
+macro_rules! thread_safe_by_fields {
+    ($($field:ident)*) => {
+        // SAFETY: the function below compiles only if it names every field, and each is `Send` and `Sync`.
+        unsafe impl Send for Server {}
+        // SAFETY: as above.
+        unsafe impl Sync for Server {}
+        const _: fn(Server) -> Box<dyn Send + Sync> = |Server { $($field),* }| Box::new(($($field),*));
+    };
+}
+
+thread_safe_by_fields! {
+    store ambient catalog crds aggregation terms canonical leases event_cache shared_watches list_cache address version
+    openapi offload health metrics access audit streams outgoing is_simulated admission node_ports credentials behavior
+    shutdown
+}
+
 impl Server {
     /// A server of the kinds of a schema.
     pub fn new(schema: Schema, store: Arc<dyn Store>, ambient: Arc<dyn Ambient>, options: Options) -> Server {
