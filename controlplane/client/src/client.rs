@@ -103,7 +103,7 @@ impl Client {
         Ok(Some(found))
     }
 
-    /// The same as the tree that strategies and evaluators of [`keelson_kinds`] read.
+    /// The same as the tree that strategies and evaluators of `keelson_kinds` read.
     pub async fn find_tree_listed(&self, all: &str, name: &str) -> Result<Option<Tree>, ApiError> {
         let mut list = self.get_tree(&list_path_for_name(all, name)).await?;
         let Some(TreeValue::List(mut items)) = list.remove("items") else { return Ok(None) };

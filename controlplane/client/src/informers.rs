@@ -14,7 +14,7 @@ use std::sync::{Arc, Weak};
 
 use futures::future::{self, BoxFuture};
 use futures::stream::{FuturesUnordered, StreamExt};
-use keelson_kinds::selector::labels::Selector;
+use keelson_schema::selector::labels::Selector;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, oneshot};
 

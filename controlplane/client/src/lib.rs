@@ -41,7 +41,7 @@ pub use discovery::Resource;
 pub use error::{ApiError, IgnoreNotFound};
 pub use https::Https;
 pub use informers::{Cache, Event, Informers, Selection, Subscription};
-pub use keelson_kinds::selector::labels::Selector;
+pub use keelson_schema::selector::labels::Selector;
 pub use leaderelection::{LeaderElection, LeaderElector};
 pub use recorder::{EventRecorder, EventType};
 pub use upstream_component::UpstreamComponent;

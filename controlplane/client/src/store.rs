@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use hashbrown::hash_table::Entry;
 use hashbrown::{DefaultHashBuilder, HashMap, HashTable};
-use keelson_kinds::selector::labels::Selector;
+use keelson_schema::selector::labels::Selector;
 use slab::Slab;
 use smallvec::SmallVec;
 

@@ -9,12 +9,10 @@
 pub mod columns;
 pub mod convert;
 pub mod defaults;
-pub mod field;
-pub use keelson_schema::names;
+pub use keelson_schema::{field, names, selector};
 pub mod csr;
 pub mod node_keys;
 pub mod quota;
-pub mod selector;
 pub mod strategy;
 mod tree;
 mod type_walker;

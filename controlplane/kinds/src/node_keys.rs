@@ -4,6 +4,7 @@
 //! of revoked serial numbers would not do: nobody knows all the certificates that a node has had signed.
 
 use aws_lc_rs::digest::{SHA256, digest};
+pub use keelson_schema::names::{KEY_EXTRA, NODE_USER_PREFIX as USER_PREFIX};
 
 /// The namespace of the records.
 pub const NAMESPACE: &str = "kube-system";
@@ -11,10 +12,6 @@ pub const NAMESPACE: &str = "kube-system";
 pub const NAME_PREFIX: &str = "keelson-node-keys-";
 /// The entry that is `true` once a machine has lost the name. From then on only the listed keys authenticate.
 pub const ENFORCED: &str = "enforced";
-/// The beginning of a node's user name.
-pub const USER_PREFIX: &str = "system:node:";
-/// The entry in a user's `extra` with the hash of its certificate's key.
-pub const KEY_EXTRA: &str = "authentication.keelson.dev/key";
 /// The beginning of the message for a key that is refused.
 pub const REVOKED: &str = "the node's certificate is revoked";
 

@@ -13,8 +13,8 @@ use keelson_apiserver::access::{Identity, MASTERS};
 use keelson_apiserver::server::Server;
 use keelson_apiserver::status_error::Qualified;
 use keelson_client::Timestamp;
-use keelson_kinds::selector::fields;
 use keelson_node::runtime::DOMAIN;
+use keelson_schema::selector::fields;
 use keelson_schema::{Object, Value, json};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 

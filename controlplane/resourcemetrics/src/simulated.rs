@@ -15,9 +15,9 @@
 use std::time::Duration;
 
 use keelson_client::Timestamp;
-use keelson_kinds::quota::Quantity;
 use keelson_node::runtime::DOMAIN;
 use keelson_schema::go::{duration, quoted};
+use keelson_schema::resource::Quantity;
 
 use crate::cluster::Pod;
 use crate::rates::Usage;

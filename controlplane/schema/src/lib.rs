@@ -2,6 +2,7 @@
 //!
 //! [`table`] has the types, fields and resources, [`value`] the tree of an object. [`json`], [`proto`] and [`yaml`] are the
 //! codecs, [`special`] the types with custom marshalling. [`transcode`] turns stored protobuf into JSON without a tree.
+//! [`selector`], [`resource`] and [`field`] are what clients share with the server.
 //!
 //! # Invariants
 //! - No IO, no clock, no async.
@@ -10,10 +11,13 @@
 //! Source: the Go modules k8s.io/api and k8s.io/apimachinery, whose struct tags the table records.
 
 pub mod codec;
+pub mod field;
 pub mod json;
 mod maps;
 pub mod names;
 pub mod proto;
+pub mod resource;
+pub mod selector;
 pub mod special;
 pub mod table;
 pub mod text;

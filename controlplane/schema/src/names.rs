@@ -7,6 +7,11 @@
 //!
 //! Source: k8s.io/apimachinery `api/validate/content`; RFC 1123.
 
+/// The beginning of a node's user name.
+pub const NODE_USER_PREFIX: &str = "system:node:";
+/// The entry in a user's `extra` with the hash of its certificate's key.
+pub const KEY_EXTRA: &str = "authentication.keelson.dev/key";
+
 const LABEL: &str = "[a-z0-9]([-a-z0-9]*[a-z0-9])?";
 const SUBDOMAIN: &str = r"[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*";
 /// The unit in length errors of labels. For names upstream counts bytes too, but calls them characters.

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use keelson_kinds::selector::labels::Selector;
+use keelson_schema::selector::labels::Selector;
 use serde::{Deserialize, Serialize};
 
 use super::common::selector;

@@ -5,9 +5,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use keelson_kinds::quota::Quantity;
-use keelson_kinds::selector::label_selector;
-use keelson_kinds::selector::labels::{Operator, Requirement, Selector};
+use keelson_schema::resource::Quantity;
+use keelson_schema::selector::label_selector;
+use keelson_schema::selector::labels::{Operator, Requirement, Selector};
 use serde::{Deserialize, Deserializer};
 
 use crate::clock::Timestamp;

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use keelson_kinds::selector::labels::Selector;
+use keelson_schema::selector::labels::Selector;
 use serde::Deserialize;
 
 use super::common::{label_map, list};

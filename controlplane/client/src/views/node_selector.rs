@@ -2,7 +2,7 @@
 //!
 //! Source: k8s.io/component-helpers `scheduling/corev1/nodeaffinity`.
 
-use keelson_kinds::selector::labels::{Operator, Requirement, Selector};
+use keelson_schema::selector::labels::{Operator, Requirement, Selector};
 
 use super::affinity::{NodeSelector, NodeSelectorRequirement, NodeSelectorTerm};
 use super::node::Node;

@@ -4,8 +4,8 @@
 
 use std::sync::Arc;
 
-use keelson_kinds::quota::Quantity;
-use keelson_kinds::selector::labels::Selector;
+use keelson_schema::resource::Quantity;
+use keelson_schema::selector::labels::Selector;
 use serde::{Deserialize, Deserializer};
 
 use super::affinity::NodeSelector;

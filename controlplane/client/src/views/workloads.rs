@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use keelson_kinds::selector::labels::Selector;
+use keelson_schema::selector::labels::Selector;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Deserializer};
 

@@ -7,18 +7,15 @@
 //! Source: k8s.io/kubernetes `pkg/quota/v1`, k8s.io/apiserver `pkg/quota/v1`.
 
 mod persistent_volume_claims;
-pub mod pod_resources;
 mod pods;
 mod resource_claims;
-mod resource_list;
 mod scope;
 mod services;
 
 use keelson_schema::{Object, Value};
 
-pub use crate::validate::quantity::Quantity;
+pub use keelson_schema::resource::{Quantity, ResourceList, pod_resources};
 pub use resource_claims::{UsageContext, pod_of};
-pub use resource_list::ResourceList;
 pub use scope::Scope;
 
 use crate::tree::text;

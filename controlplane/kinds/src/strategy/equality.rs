@@ -12,8 +12,8 @@ use keelson_schema::special::Special;
 use keelson_schema::table::{Shape, ShapeId, TypeId};
 use keelson_schema::{Object, Schema, Value};
 
+use crate::quota::Quantity;
 use crate::tree::is_empty;
-use crate::validate::quantity::Quantity;
 
 /// A comparison that uses the schema's types.
 #[derive(Clone, Copy, Debug)]

@@ -5,10 +5,10 @@
 use super::error_list::ErrorList;
 use super::field_ref::FieldRef;
 use super::metadata::{self, subdomain_name};
-use super::quantity::Quantity;
 use super::resource_names;
 use super::rules::Rules;
 use crate::names;
+use crate::quota::Quantity;
 
 const PERIOD_SECONDS_MAX: i64 = 1800;
 const WINDOW_SECONDS_MAX: i64 = 3600;

@@ -11,7 +11,7 @@ use std::sync::LazyLock;
 use keelson_schema::{Object, Value, json};
 
 use super::diff;
-use super::quantity::Quantity;
+use crate::quota::Quantity;
 
 /// How a value is built.
 #[derive(Debug)]

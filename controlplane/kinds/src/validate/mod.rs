@@ -38,7 +38,6 @@ mod nodes;
 mod persistent_volumes;
 mod pods;
 mod priority_class;
-pub(crate) mod quantity;
 mod quotas;
 mod rbac;
 mod resource;

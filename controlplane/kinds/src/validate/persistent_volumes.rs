@@ -10,11 +10,11 @@ use super::field_ref::{FieldRef, Path};
 use super::internal;
 use super::metadata::{self, subdomain_name};
 use super::pods::{PodOptions, VolumeSource, node_term_warnings};
-use super::quantity::Quantity;
 use super::selectors;
 use super::volume_claims::access_modes;
 use super::volume_sources::{self, VolumeContext, deprecation_warnings, no_extra_checks};
 use crate::names;
+use crate::quota::Quantity;
 
 const SOURCES: [VolumeSource; 22] = [
     VolumeSource::new("hostPath", &[], volume_sources::host_path),

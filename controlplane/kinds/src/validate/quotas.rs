@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use super::error_list::{ErrorList, IMMUTABLE};
 use super::field_ref::FieldRef;
 use super::metadata::{self, subdomain_name};
-use super::quantity::Quantity;
 use super::resource_names::{self, is_overcommit_allowed};
+use crate::quota::Quantity;
 
 pub(crate) mod limits {
     //! LimitRange.

@@ -2,10 +2,12 @@
 //!
 //! Source: k8s.io/kubernetes `pkg/apis/core/helper`.
 
+pub(crate) use keelson_schema::resource::is_huge_pages;
+
 use super::error_list::ErrorList;
 use super::field_ref::FieldRef;
-use super::quantity::Quantity;
 use crate::names;
+use crate::quota::Quantity;
 
 /// Objects that a quota counts.
 const COUNTED: [&str; 9] = [
@@ -30,10 +32,6 @@ const COMPUTE_RESOURCES: [&str; 9] = [
     "limits.memory",
     "limits.ephemeral-storage",
 ];
-
-pub(crate) fn is_huge_pages(name: &str) -> bool {
-    name.starts_with("hugepages-")
-}
 
 fn is_pages_of_quota(name: &str) -> bool {
     is_huge_pages(name) || name.starts_with("requests.hugepages-")

@@ -9,11 +9,11 @@ use super::error_list::{ErrorList, IMMUTABLE};
 use super::field_ref::FieldRef;
 use super::internal;
 use super::metadata::{self, subdomain_name};
-use super::quantity::Quantity;
 use super::resource_names;
 use super::selectors;
 use crate::field::FieldError;
 use crate::names;
+use crate::quota::Quantity;
 
 pub(crate) const MODES: [&str; 4] = ["ReadOnlyMany", "ReadWriteMany", "ReadWriteOnce", "ReadWriteOncePod"];
 /// The values of `allocatedResourceStatuses`.

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use keelson_go::quoted;
-use keelson_kinds::quota::Quantity;
+use keelson_schema::resource::Quantity;
 use serde::Deserialize;
 use serde_json::Value;
 

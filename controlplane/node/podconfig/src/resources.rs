@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 
 use keelson_cri::v1;
-use keelson_kinds::quota::Quantity;
+use keelson_schema::resource::Quantity;
 
 use crate::pod::{ContainerSpec, ResourceList, Resources, saturated};
 use crate::qos::oom_score_adj;

@@ -13,9 +13,9 @@ use std::net::IpAddr;
 use std::ops::Range;
 
 use keelson_client::Timestamp;
-use keelson_kinds::quota::{ResourceList, pod_resources};
 use keelson_schema::go::quoted;
 use keelson_schema::json as tree;
+use keelson_schema::resource::{ResourceList, pod_resources};
 use serde_json::{Map, Value, json};
 
 use super::container::{Container, Exit, Image, STATUS_UNKNOWN, State};

@@ -12,7 +12,7 @@ use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use keelson_kinds::quota::Quantity;
+use keelson_schema::resource::Quantity;
 use rustix::io::Errno;
 use rustix::mount::{MountFlags, mount};
 

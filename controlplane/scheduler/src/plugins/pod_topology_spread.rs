@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use keelson_client::Selector;
 use keelson_client::views::{Pod, TopologySpreadConstraint};
-use keelson_kinds::selector::labels::{Operator, Requirement};
+use keelson_schema::selector::labels::{Operator, Requirement};
 
 use super::SCORE_MAX;
 use crate::nodes::Slot;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use keelson_client::Selector;
 use keelson_client::views::{Labels, NamespacedName, Object, Pod, PodAffinityTerm};
-use keelson_kinds::selector::labels::Requirement;
+use keelson_schema::selector::labels::Requirement;
 
 use super::{PodSelector, selects};
 use crate::hash::HashMap;

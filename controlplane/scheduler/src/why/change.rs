@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use keelson_client::Selector;
 use keelson_client::views::{Container, Node, Pod, PodSpec, ResourceList, Taint, Toleration};
-use keelson_kinds::selector::labels::{Operator, Requirement};
+use keelson_schema::selector::labels::{Operator, Requirement};
 
 use super::answer::Step;
 use super::obstacles::condition;

@@ -4,9 +4,9 @@
 
 use super::super::error_list::ErrorList;
 use super::super::field_ref::FieldRef;
-use super::super::quantity::Quantity;
 use super::each_container;
 use crate::names;
+use crate::quota::Quantity;
 
 /// Fields of a pod that a variable can have.
 const FIELDS: [&str; 9] = [

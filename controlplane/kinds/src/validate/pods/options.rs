@@ -7,9 +7,9 @@
 
 use super::super::error_list::ErrorList;
 use super::super::field_ref::FieldRef;
-use super::super::quantity::Quantity;
 use super::super::selectors;
 use super::{annotations, each_container, resources, scheduling, security};
+use crate::quota::Quantity;
 
 /// Each flag relaxes a check that the old pod fails.
 #[derive(Clone, Copy, Debug, Default)]

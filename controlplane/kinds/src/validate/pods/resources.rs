@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::super::error_list::ErrorList;
 use super::super::field_ref::FieldRef;
-use super::super::quantity::Quantity;
 use super::super::resource_names::{self, is_huge_pages, is_overcommit_allowed};
 use super::Context;
 use crate::names;
+use crate::quota::Quantity;
 
 /// The validator of a resource name.
 type Named = fn(&mut ErrorList, &FieldRef, &str);

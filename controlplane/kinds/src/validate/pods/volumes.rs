@@ -9,12 +9,12 @@ use keelson_schema::go::quoted;
 
 use super::super::error_list::ErrorList;
 use super::super::field_ref::FieldRef;
-use super::super::quantity::Quantity;
 use super::super::volume_claims;
 pub(crate) use super::super::volume_sources::VolumeSource;
 use super::super::volume_sources::{self, VolumeContext, no_extra_checks};
 use super::{PodOptions, containers, env, projected};
 use crate::names;
+use crate::quota::Quantity;
 
 /// The pod fields that a downward API file can expose.
 pub(super) const FILE_FIELDS: [&str; 5] =

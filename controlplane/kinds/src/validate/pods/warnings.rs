@@ -8,12 +8,12 @@ use keelson_schema::go::quoted;
 
 use super::super::field_ref::FieldRef;
 use super::super::ip;
-use super::super::quantity::Quantity;
 use super::super::volume_claims;
 use super::super::volume_sources::deprecation_warnings;
 use super::annotations::{APP_ARMOR, SECCOMP_CONTAINER, SECCOMP_POD};
 use super::{each_container, overlaps};
 use crate::names;
+use crate::quota::Quantity;
 
 const NODE_LABELS: [(&str, &str); 8] = [
     ("beta.kubernetes.io/arch", "deprecated since v1.14; use \"kubernetes.io/arch\" instead"),

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use super::super::error_list::ErrorList;
 use super::super::field_ref::FieldRef;
-use super::super::quantity::Quantity;
+use crate::quota::Quantity;
 
 const VALUES_MAX: usize = 10;
 

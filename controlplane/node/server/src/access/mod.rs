@@ -18,7 +18,7 @@ use std::time::Duration;
 use http::{Method, StatusCode, header};
 use keelson_client::{ApiError, Client, Clock};
 use keelson_edge::listener::{ConnectionInfo, Hangup};
-use keelson_kinds::node_keys::{KEY_EXTRA, USER_PREFIX};
+use keelson_schema::names::{KEY_EXTRA, NODE_USER_PREFIX};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
@@ -50,7 +50,7 @@ struct User {
 
 impl User {
     fn is_node(&self) -> bool {
-        self.username.starts_with(USER_PREFIX)
+        self.username.starts_with(NODE_USER_PREFIX)
     }
 }
 

@@ -7,7 +7,7 @@
 
 use std::fmt;
 
-use keelson_schema::go::quoted;
+use crate::go::quoted;
 
 /// The type of a field error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

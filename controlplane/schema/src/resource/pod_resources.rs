@@ -6,11 +6,10 @@
 //!
 //! Source: k8s.io/component-helpers `resource/helpers.go`.
 
-use keelson_schema::{Object, Value};
+use crate::{Object, Value};
 
 use super::ResourceList;
-use crate::tree::text;
-use crate::validate::resource_names::is_huge_pages;
+use super::is_huge_pages;
 
 /// The effective requests of a pod.
 pub fn requests(pod: &Object) -> ResourceList {
@@ -41,12 +40,12 @@ pub fn limits(pod: &Object) -> ResourceList {
 }
 
 /// The aggregate `requests` or `limits` in the containers' specs.
-pub(crate) fn aggregate_containers(pod: &Object, list: &str) -> ResourceList {
+pub fn aggregate_containers(pod: &Object, list: &str) -> ResourceList {
     summed(pod, |container, _, _| from_spec(container, list))
 }
 
 /// Whether a resource can be set at pod level.
-pub(crate) fn is_pod_level_resource(name: &str) -> bool {
+pub fn is_pod_level_resource(name: &str) -> bool {
     matches!(name, "cpu" | "memory") || is_huge_pages(name)
 }
 
@@ -105,7 +104,7 @@ fn summed(pod: &Object, of: impl Fn(&Object, Option<&Object>, bool) -> ResourceL
         let statuses =
             ["containerStatuses", "initContainerStatuses"].iter().flat_map(|list| status.list(list));
         let mut statuses = statuses.filter_map(Value::as_object);
-        let name = text(container, &["name"]);
+        let name = container.get("name").and_then(Value::as_str).unwrap_or_default();
         of(container, statuses.find(|status| status.str("name") == Some(name)), is_infeasible)
     };
     let mut sum = ResourceList::default();

@@ -8,7 +8,7 @@
 
 use std::collections::BTreeMap;
 
-use keelson_schema::{Object, Value};
+use crate::{Object, Value};
 
 use super::Quantity;
 

@@ -4,8 +4,8 @@
 
 use std::fmt;
 
-use keelson_schema::go::quoted;
-use keelson_schema::{Object, Value};
+use crate::go::quoted;
+use crate::{Object, Value};
 
 use super::labels::{Operator, Requirement, Selector};
 
@@ -49,7 +49,7 @@ pub fn of_map(labels: Option<&Object>) -> Result<Selector, String> {
 }
 
 fn of_labels(labels: Option<&Object>) -> Result<Vec<Requirement>, String> {
-    let requirement = |(key, value): (&keelson_schema::Text, &Value)| {
+    let requirement = |(key, value): (&crate::Text, &Value)| {
         let value = value.as_str().unwrap_or_default().to_owned();
         Requirement::new(key.to_string(), Operator::Equals, vec![value])
     };

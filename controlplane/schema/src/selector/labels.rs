@@ -6,7 +6,7 @@
 //!
 //! Source: k8s.io/apimachinery `labels`.
 
-use keelson_schema::Object;
+use crate::Object;
 
 use super::lexer::{Token, tokens};
 use crate::field::{ErrorType, FieldError, aggregate};

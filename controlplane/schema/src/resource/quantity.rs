@@ -8,8 +8,8 @@
 
 use std::borrow::Cow;
 
-use keelson_schema::Value;
-use keelson_schema::special::quantity::canonical;
+use crate::Value;
+use crate::special::quantity::canonical;
 
 /// Billionths in one.
 const ONE: i128 = 1_000_000_000;
@@ -95,7 +95,7 @@ impl Quantity {
     }
 
     /// Whether there is a fraction, as seen in thousandths.
-    pub(crate) fn is_fractional(self) -> bool {
+    pub fn is_fractional(self) -> bool {
         let thousandth = ONE / 1_000;
         let rest = self.nanos % thousandth;
         (self.nanos / thousandth + rest.signum()) % 1_000 != 0
