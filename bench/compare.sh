@@ -25,7 +25,7 @@ if [ -z "$keelson" ]; then
   ensure_toolchain
   ensure_built_rocksdb
   use_shared_target
-  KEELSON_GIT_SHA=$(git_commit) cargo build --release --bin keelson
+  KEELSON_GIT_SHA=$(git_commit) cargo build --release --package keelson
   keelson=$(target_dir)/release/keelson
 fi
 

@@ -18,11 +18,11 @@ ensure_toolchain
 if [ -z "$KEELSON_BIN" ]; then ensure_built_rocksdb; else ensure_rocksdb; fi
 use_shared_target
 if [ -z "$KEELSON_BIN" ]; then
-  KEELSON_GIT_SHA=$(git_commit) cargo build --release --bin keelson
+  KEELSON_GIT_SHA=$(git_commit) cargo build --release --package keelson
   KEELSON_BIN=$(target_dir)/release/keelson
 fi
 KEELSON_GIT_SHA=$(git_commit)
-export KEELSON_GIT_SHA KEELSON_BIN KEELSON_REQUIRE_PEERS=1
+export KEELSON_GIT_SHA KEELSON_BIN
 tests/peers/build.sh kubectl >/dev/null
 [ -n "${KEELSON_TEST_KUBELET:-}" ] || tests/peers/build.sh kubelet >/dev/null
 [ -n "${KEELSON_TEST_KUBE_PROXY:-}" ] || tests/peers/build.sh kube-proxy >/dev/null

@@ -3,14 +3,13 @@
 //! Revision r puts key `r % KEYS` with value r, or, where r is a multiple of seven, deletes it; so what any revision
 //! holds can be computed, and every answer is either exactly that or `Compacted`.
 
-mod common;
-
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 
-use common::{Driver, delete, everything, put};
 use keelson_mvcc::*;
+
+use crate::common::{Driver, delete, everything, put};
 
 const KEYS: i64 = 23;
 const REVISIONS: i64 = 4000;

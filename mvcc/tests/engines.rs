@@ -1,12 +1,12 @@
 //! What every engine must guarantee, checked on each of them.
 
-mod common;
-
 use std::collections::BTreeMap;
 
-use common::Machine;
 use keelson_mvcc::engine::*;
 use proptest::prelude::*;
+
+use crate::common;
+use crate::common::Machine;
 
 type Model = BTreeMap<(Family, Vec<u8>), Vec<u8>>;
 
@@ -244,40 +244,11 @@ fn a_failed_compaction_is_not_taken_for_done() {
     assert!(engine.check_background().is_err(), "a hard error stays");
 }
 
-/// A folder on a file system of 64 MiB. Only a new process can have one of its own, so the calling test runs once more in a mount
-/// namespace; `None` in the outer run.
-#[cfg(feature = "rocks")]
-fn small_disk() -> Option<std::path::PathBuf> {
-    const VARIABLE: &str = "KEELSON_TEST_SMALL_DISK";
-    if let Some(folder) = std::env::var_os(VARIABLE) {
-        return Some(folder.into());
-    }
-    let folder = tempfile::tempdir().unwrap();
-    let on_small_disk = |program: &std::path::Path, arguments: &[&str]| {
-        let mount = format!(r#"mount -t tmpfs -o size=64m tmpfs "${VARIABLE}" && exec "$0" "$@""#);
-        let mut command = std::process::Command::new("unshare");
-        command.args(["--map-root-user", "--mount", "sh", "-c", &mount]).arg(program).args(arguments);
-        command.env(VARIABLE, folder.path()).output()
-    };
-    if !on_small_disk("true".as_ref(), &[]).is_ok_and(|output| output.status.success()) {
-        let message = "no file system can be mounted here: run this as root";
-        assert!(std::env::var("KEELSON_REQUIRE_PEERS").as_deref() != Ok("1"), "{message}");
-        println!("SKIPPED: {message}");
-        return None;
-    }
-    // The harness names the threads of tests after them.
-    let test = std::thread::current().name().unwrap().to_owned();
-    let output = on_small_disk(&std::env::current_exe().unwrap(), &["--exact", &test]).unwrap();
-    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    assert!(output.status.success() && text.contains("1 passed"), "{text}");
-    None
-}
-
 #[cfg(feature = "rocks")]
 #[test]
 fn a_slice_that_finds_no_room_is_tried_again() {
     use keelson_mvcc::{RocksEngine, RocksOptions};
-    let Some(disk) = small_disk() else { return };
+    let Some(disk) = keelson_testkit::rerun::on_small_disk(64) else { return };
     let engine = RocksEngine::open(&disk.join("db"), RocksOptions::default()).unwrap();
     let _reader = write_overlapping_files(&engine);
     let tables = || {

@@ -1,10 +1,9 @@
 //! Bugs etcd had at this level, each as a story with our answer, on every engine.
 
-mod common;
-
 use bytes::Bytes;
-use common::{Driver, delete, everything, put};
 use keelson_mvcc::*;
+
+use crate::common::{Driver, delete, everything, put};
 
 fn compact(revision: Revision) -> Command {
     Command::Compact { revision }

@@ -4,10 +4,9 @@
 //! `HashStorage().HashByRev(revision)`. Left out are answers etcd gives from its cache of compaction-time hashes;
 //! those were computed with the mark before, which their `CompactRevision` says.
 
-mod common;
-
-use common::{Driver, delete, put};
 use keelson_mvcc::*;
+
+use crate::common::{Driver, delete, put};
 
 fn leased(key: &'static str, value: &'static str, lease: LeaseId) -> Put {
     Put { key: key.into(), value: value.into(), lease, ..Put::default() }

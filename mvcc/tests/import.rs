@@ -1,13 +1,12 @@
 //! A store made from the rows of another one's file is the store that applying the same history gives.
 
-mod common;
-
 use std::collections::BTreeMap;
 
-use common::strategy::{TERM, groups, resolve};
-use common::{Driver, Model, cases, everything};
 use keelson_mvcc::*;
 use proptest::prelude::*;
+
+use crate::common::strategy::{TERM, groups, resolve};
+use crate::common::{Driver, Model, cases, everything};
 
 const APPLIED: LogPosition = LogPosition { term: TERM, leader: 0, index: 70 };
 

@@ -1,11 +1,10 @@
 //! Format levels and annotations, on every engine.
 
-mod common;
-
 use bytes::Bytes;
-use common::{Driver, delete, entry, everything, put};
 use keelson_mvcc::engine::{EngineBatch, Family};
 use keelson_mvcc::*;
+
+use crate::common::{Driver, delete, entry, everything, put};
 
 const FUTURE: &str = "99 7.0.0";
 const NEEDS: &str = "format level 99, which needs Keelson 7.0.0 or later";

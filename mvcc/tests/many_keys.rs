@@ -1,13 +1,13 @@
 //! Enough keys that the counted index has many chunks: counts and pages against a plain map.
 
-mod common;
-
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use common::{Driver, delete, put};
 use keelson_mvcc::*;
 use proptest::prelude::*;
+
+use crate::common;
+use crate::common::{Driver, delete, put};
 
 fn key(number: u32) -> String {
     format!("/k/{number:05}")

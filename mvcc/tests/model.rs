@@ -1,14 +1,13 @@
 //! The store against the naive model, on both engines, with physical drops and flushes at random moments.
 
-mod common;
-
 use std::sync::Arc;
 
-use common::strategy::{TERM, groups, options, resolve};
-use common::{Change, Driver, Model, cases, everything};
 use keelson_mvcc::engine::memory::MemoryOptions;
 use keelson_mvcc::*;
 use proptest::prelude::*;
+
+use crate::common::strategy::{TERM, groups, options, resolve};
+use crate::common::{Change, Driver, Model, cases, everything};
 
 /// Everything that can be read must agree with the model.
 fn check_reads<E: KvEngine>(view: &Arc<ReadView<E>>, model: &Model, probes: &[RangeOptions]) {

@@ -1,9 +1,8 @@
 //! Rules that are easy to miss, each as a story, on every engine. The list is docs/rules.md.
 
-mod common;
-
-use common::{Driver, everything, put};
 use keelson_mvcc::*;
+
+use crate::common::{Driver, everything, put};
 
 on_every_engine! {
     /// However many keys a deletion takes, it is one revision, and its events are given out together.

@@ -2,15 +2,14 @@
 //!
 //! A value is a word of small letters, and each letter is a term; one that begins with `?` cannot be read.
 
-mod common;
-
 use std::sync::Arc;
 use std::thread;
 
 use bytes::Bytes;
-use common::{Driver, Machine, MemoryMachine, delete, everything, put};
 use keelson_mvcc::*;
 use proptest::prelude::*;
+
+use crate::common::{Driver, Machine, MemoryMachine, delete, everything, put};
 
 const PREFIX: &str = "/r/";
 

@@ -1,9 +1,8 @@
 //! Views that are older than the store, history that goes away while it is read, and snapshots.
 
-mod common;
-
-use common::{Driver, delete, entry, everything, put};
 use keelson_mvcc::*;
+
+use crate::common::{Driver, delete, entry, everything, put};
 
 fn at(revision: Revision) -> RangeOptions {
     RangeOptions { range: everything(), revision, ..RangeOptions::default() }

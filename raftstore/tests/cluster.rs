@@ -3,14 +3,11 @@
 //! They run on openraft's simulated runtime, where time passes when nobody has anything else to do: no busy machine makes a leader
 //! late. On tokio, over real connections, they are in `grpc.rs`.
 
-mod common;
-
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use common::*;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use keelson_raftstore::{
@@ -20,6 +17,8 @@ use keelson_raftstore::{
 use keelson_wal::disk::Crash;
 use openraft::async_runtime::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
+
+use crate::common::*;
 
 type Simulated = Cluster<SimRuntime>;
 

@@ -1,19 +1,18 @@
 //! Three members over real connections.
 #![cfg(feature = "grpc")]
 
-mod common;
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use common::*;
 use keelson_raftstore::net::grpc::{GrpcTransport, PeerGrpc, TcpDial};
 use keelson_raftstore::{Begin, MemberId, NewMember, NodeOptions};
 use openraft_rt_tokio::TokioRuntime;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_stream::wrappers::TcpListenerStream;
+
+use crate::common::*;
 
 struct Member {
     node: Node,

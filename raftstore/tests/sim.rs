@@ -1,13 +1,9 @@
 //! The same members under openraft's deterministic runtime: one seed is one run. Runs of random faults are `tests/sim`.
 
-mod common;
-mod sole;
-
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
-use common::*;
 use futures::FutureExt;
 use keelson_mvcc::{Annotation, Command, FormatLevel, Put, Store, StoreOptions};
 use keelson_raftstore::{Begin, ProposeError};
@@ -15,6 +11,8 @@ use keelson_wal::disk::Crash;
 use openraft::Instant;
 use openraft::async_runtime::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
+
+use crate::common::*;
 
 /// Writes through all members with delays, a cut and two crashes; gives the trace of the run.
 fn run(seed: u64) -> Vec<String> {

@@ -14,7 +14,7 @@ AGAIN_MOST=5
 # again_never LOG: prints the first line that forbids another try, and succeeds if there is one.
 #   - a panic in a server: its log says "panic: …"
 #   - a panic in the product's code inside a test program; tests themselves fail by a panic in tests/
-#   - the words "broken promise", which assertions about lost or doubled writes and differing members say
+#   - the words "broken promise", which assertions about lost or doubled writes or containers and differing members say
 again_never() {
   grep -E 'panic: |broken promise|panicked at ' "$1" | grep -m 1 -v 'panicked at tests/'
 }
@@ -29,14 +29,14 @@ again_names() {
   ' "$1" | sort -u
 }
 
-# again COMMAND...: succeeds if all that failed passes now; sets stage_unsteady.
+# again COMMAND...: for a command that takes names of tests. Succeeds if all that failed passes now; sets stage_unsteady.
 again() {
   case $stage_code in 124 | 137) return 1 ;; esac
   again_tests=$(again_names "$stage_log")
   again_count=$(printf '%s\n' "$again_tests" | grep -c . || true)
-  # A test program that crashed, or did not compile, lists nothing, or less than cargo counts.
+  # A test program that crashed lists nothing, or less than it counts.
   if [ "$again_count" -eq 0 ] || [ "$again_count" -gt "$AGAIN_MOST" ] || [ "$again_count" -ne "$stage_lost" ] ||
-    grep -q 'process didn.t exit successfully.*signal' "$stage_log"; then
+    grep -q '^the test program .* has crashed' "$stage_log"; then
     return 1
   fi
   if again_why=$(again_never "$stage_log"); then
@@ -45,7 +45,7 @@ again() {
   fi
   say "$stage_name: trying again: $(echo "$again_tests" | tr '\n' ' ')"
   # shellcheck disable=SC2086 # names of tests, without blanks
-  stage_run "$stages_logs/$stage_name.again.log" "$@" -- --exact --test-threads=1 $again_tests
+  stage_run "$stages_logs/$stage_name.again.log" env RUST_TEST_THREADS=1 "$@" $again_tests
   # None of them may have been left out.
   if [ "$stage_code" -ne 0 ] || [ "$(stage_count passed "$stages_logs/$stage_name.again.log")" -ne "$again_count" ]; then
     [ "$stage_code" -ne 0 ] || stage_code=1

@@ -1,10 +1,13 @@
 #!/bin/sh
-# The stage `build`: the program and all test programs, and the proof that scripts/up compiles nothing after them.
+# The stage `build`: the program and all test programs, the list of their tests, and the proof that scripts/up compiles nothing after them.
 set -eu
 
 . scripts/lib/common.sh
 
-RUSTC_WRAPPER=${RUSTC_WRAPPER:-$PWD/scripts/lib/rustc-tests.sh} cargo test --workspace --profile checked --no-run --lib --bins --tests
+# The pattern takes the programs that a plain `cargo test` leaves out, too.
+built=$(RUSTC_WRAPPER=${RUSTC_WRAPPER:-$PWD/scripts/lib/rustc-tests.sh} cargo test --workspace --profile checked --no-run \
+  --lib --bins --test '*' --timings --message-format=json-render-diagnostics)
+printf '%s\n' "$built" | scripts/lib/inventory.sh >"$(target_dir)/tests.tsv"
 
 # A feature that only a test's dependency asks for makes a second build of that crate, and of all above it.
 units=$(cargo build --workspace --profile checked --bin keelson --message-format=json)

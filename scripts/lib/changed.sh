@@ -9,8 +9,8 @@ CHANGED_SEES='
 simulation    wal|mvcc|watch|raftstore|tests/sim|tests/checker
 fuzz          wal|mvcc|watch|raftstore|api|src|controlplane|tests/fuzz
 fuzz-build    wal|mvcc|watch|raftstore|api|src|controlplane|tests/fuzz
-schema        controlplane|api/go|tests/peers/codec
-kube-peers    tests/peers|tests/clients/kubernetes
+schema        controlplane|api/go|tests/peers/codec|tests/kit
+workflow      \.github|tests/peers/actionlint
 peers         tests/peers|tests/clients
 differential  wal|mvcc|watch|raftstore|api|src|tests
 crash         wal|mvcc|watch|raftstore|api|src|tests
@@ -33,7 +33,7 @@ changed_base() {
 
 # changed_stages TABLE: names of the stages to run; says on stderr what it leaves out, and why.
 changed_stages() {
-  changed_names=$(printf '%s\n' "$1" | awk '$2 == "quick" || $2 == "full" { print $1 }')
+  changed_names=$(printf '%s\n' "$1" | awk '{ print $1 }')
   if ! changed_since=$(changed_base); then
     say "no earlier commit has passed .ci/run on this machine: all stages run"
     printf 'full\n'

@@ -68,13 +68,13 @@ fetch_rocksdb() {
   rocksdb_release=$(sed -n '/^name = "librocksdb-sys"/{n;s/.*+\(.*\)"/\1/p;}' Cargo.lock)
   rocksdb_new=$1.new.$$
   if ! micromamba create -q -y --no-deps -p "$rocksdb_new/conda" -c conda-forge \
-    "rocksdb=$rocksdb_release=*_default" 'libstdcxx-devel_linux-64>=14' >/dev/null 2>&1; then
+    "rocksdb=$rocksdb_release=*_default" 'libstdcxx-devel_linux-64>=14' >/dev/null 2>&1 ||
+    ! scripts/lib/unpack-packages.sh "$rocksdb_new/conda/packages" libsnappy-dev libbz2-dev zlib1g-dev; then
     say "RocksDB $rocksdb_release is not to be had ready-made here"
     rm -rf "$rocksdb_new"
     return 1
   fi
-  ensure_packages libsnappy-dev libbz2-dev zlib1g-dev
-  rocksdb_system=/usr/lib/$(c++ -dumpmachine)
+  rocksdb_system=$rocksdb_new/conda/packages/usr/lib/$(c++ -dumpmachine)
   ar -M <<ARCHIVE
 create $rocksdb_new/librocksdb.a
 addlib $rocksdb_new/conda/lib/librocksdb.a

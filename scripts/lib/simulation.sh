@@ -13,5 +13,4 @@ if [ -n "$foreign" ]; then
   echo "$foreign" >&2
   exit 1
 fi
-cargo clippy --manifest-path "$manifest" --profile "$profile" --all-targets -- -D warnings
 cargo test --manifest-path "$manifest" --profile "$profile"

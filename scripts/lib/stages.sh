@@ -2,8 +2,8 @@
 # Runs the stages of a test run: each into a log of its own, with a time limit and one line of result.
 #
 # Sourced by scripts/test after lib/common.sh. A stage is a name, a limit in minutes, whether failed tests are tried again
-# (lib/again.sh), and a command. The summary file has a line per stage, separated by tabs: name, ok, FAILED or "left out", seconds, tests
-# passed, tests failed, tests that passed the second time; .ci/run makes its table from it.
+# (lib/again.sh), and a command. The summary file has a line per stage, separated by tabs: name, ok, FAILED or skipped, seconds, tests
+# passed, tests failed, tests that passed the second time, tests skipped; .ci/run makes its table from it.
 
 # shellcheck source=scripts/lib/again.sh
 . scripts/lib/again.sh
@@ -11,7 +11,7 @@
 # stages_begin: makes the folder of this run's logs.
 stages_begin() {
   mkdir -p "$(target_dir)"
-  stages_logs=$(mktemp -d "$(target_dir)/test-logs.XXXXXX")
+  stages_logs=$(mktemp -d "$(realpath "$(target_dir)")/test-logs.XXXXXX")
   # Logs are read by people in files, where colours are noise.
   export CARGO_TERM_COLOR=never
   stages_summary=${KEELSON_TEST_SUMMARY:-$stages_logs/summary}
@@ -32,6 +32,27 @@ stages_stop() {
 # How many stages failed.
 stages_failed() {
   awk -F '\t' '$2 == "FAILED" { n += 1 } END { print n + 0 }' "$stages_summary"
+}
+
+# stages_lack NAME NEEDS: succeeds, and says so, if one of the stages that it needs has failed.
+stages_lack() {
+  awk -F '\t' -v name="$1" -v needs=",$2," '
+    $2 == "FAILED" && index(needs, "," $1 ",") { printf "%-17s not run, because %s has failed\n", name, $1; found = 1; exit }
+    END { exit !found }
+  ' "$stages_summary"
+}
+
+# stages_closing_line SUMMARY TIME
+stages_closing_line() {
+  awk -F '\t' -v time="$2" -v user="$(id -u)" '
+    { passed += $4; failed += $5; skipped += $7; if ($7 > 0) names = names " " $1 }
+    END {
+      command = user ? ": ./scripts/test --sudo" : " on a machine that has what they need: ./scripts/test"
+      printf "%d passed, %d failed", passed, failed
+      if (skipped) printf ", %d skipped%s; to run those%s%s\n", skipped, time, command, names
+      else print time
+    }
+  ' "$1"
 }
 
 # stages_wait PID...: until these have ended; one changing line meanwhile, only where somebody watches.
@@ -63,8 +84,10 @@ stage() {
   stage_log=$stages_logs/$stage_name.log
   stage_unsteady=
   stage_start=$(date +%s)
+  export KEELSON_TEST_SKIPS="$stages_logs/$stage_name.skipped"
+  : >"$KEELSON_TEST_SKIPS"
   stage_run "$stage_log" "$@"
-  # cargo ends each test program with "test result: ok. 3 passed; 0 failed; …".
+  # The harness ends each test program with "test result: ok. 3 passed; 0 failed; …".
   stage_passed=$(stage_count passed "$stage_log")
   stage_lost=$(stage_count failed "$stage_log")
   if [ "$stage_code" -ne 0 ] && [ "$stage_again" = again ] && again "$@"; then
@@ -73,29 +96,36 @@ stage() {
     stage_lost=0
   fi
   stage_seconds=$(($(date +%s) - stage_start))
-  if [ "$stage_code" -eq 0 ]; then
-    # A stage without tests of its own, such as the format, is one test.
-    [ "$stage_passed" -gt 0 ] || stage_passed=1
-    stage_result=ok
-  elif [ "$stage_code" -eq 77 ]; then
-    # The conventional status of a test that cannot run on this machine; its last line says why.
-    stage_result="left out ($(tail -n 1 "$stage_log"))"
-    stage_code=0
-  else
+  # The harness has counted them as passed.
+  stage_skipped=$(cut -f 1 "$KEELSON_TEST_SKIPS" | sort -u | wc -l)
+  stage_passed=$((stage_passed > stage_skipped ? stage_passed - stage_skipped : 0))
+  if [ "$stage_skipped" -gt 0 ] && [ "${KEELSON_TEST_NO_SKIPS:-}" = 1 ]; then
+    sed 's/\t/ is skipped although KEELSON_TEST_NO_SKIPS=1; it needs /' "$KEELSON_TEST_SKIPS" >>"$stage_log"
+    [ "$stage_code" -ne 0 ] || stage_code=1
+  fi
+  if [ "$stage_code" -ne 0 ]; then
     [ "$stage_lost" -gt 0 ] || stage_lost=1
     stage_result=FAILED
+  elif [ "$stage_skipped" -gt 0 ] && [ "$stage_passed" -eq 0 ]; then
+    stage_result=skipped
+  else
+    stage_result=ok
   fi
+  stage_counts=
+  [ $((stage_passed + stage_lost + stage_skipped)) -eq 0 ] || stage_counts="  $stage_passed passed, $stage_lost failed"
+  [ "$stage_skipped" -eq 0 ] ||
+    stage_counts="$stage_counts, $stage_skipped skipped for want of $(cut -f 2 "$KEELSON_TEST_SKIPS" | sort -u | paste -s -d ';' - | sed 's/;/; /g')"
   [ ! -t 1 ] || printf '\r\033[K'
-  printf '%-14s %-6s %3d:%02d  %s\n' "$stage_name" "$stage_result" $((stage_seconds / 60)) $((stage_seconds % 60)) \
-    "$stage_passed passed, $stage_lost failed${stage_unsteady:+, unsteady: $stage_unsteady}"
+  printf '%-17s %-7s %3d:%02d%s\n' "$stage_name" "$stage_result" $((stage_seconds / 60)) $((stage_seconds % 60)) \
+    "$stage_counts${stage_unsteady:+, unsteady: $stage_unsteady}"
   if [ "$stage_code" -ne 0 ]; then
     stage_explain
   elif [ -n "$stage_unsteady" ]; then
     stage_show "$stage_log"
     stage_show "$stages_logs/$stage_name.again.log"
   fi
-  printf '%s\t%s\t%s\t%s\t%s\t%s\n' "$stage_name" "$stage_result" "$stage_seconds" "$stage_passed" "$stage_lost" "$stage_unsteady" \
-    >>"$stages_summary"
+  printf '%s\t%s\t%s\t%s\t%s\t%s\t%s\n' "$stage_name" "$stage_result" "$stage_seconds" "$stage_passed" "$stage_lost" "$stage_unsteady" \
+    "$stage_skipped" >>"$stages_summary"
 }
 
 # stage_run LOG COMMAND...: runs it to its end or its limit; sets stage_code.

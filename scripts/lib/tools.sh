@@ -20,7 +20,7 @@ ensure_packages() {
   } >"$tools_log" 2>&1 || {
     tail -n 20 "$tools_log" >&2
     rm -f "$tools_log"
-    fail "apt could not install $*" "read the lines above; the network or the package lists may be the cause"
+    fail "apt could not install $*" "read the lines above; without the right to sudo, ask root for: apt-get install $*"
   }
   rm -f "$tools_log"
 }
@@ -63,6 +63,8 @@ ensure_build_packages() {
 ensure_rust() {
   have cargo || PATH="${CARGO_HOME:-$HOME/.cargo}/bin:$PATH"
   export PATH
+  # Huge pages for the compiler's allocator, jemalloc: on a virtual machine they save a sixth of its time.
+  export MALLOC_CONF="${MALLOC_CONF:-thp:always,metadata_thp:always}"
   tools_pin=$(sed -n 's/^channel = "\(.*\)"/\1/p' rust-toolchain.toml)
   if ! have cargo; then
     step "installing Rust $tools_pin with rustup"
@@ -87,22 +89,39 @@ ensure_rust() {
     fail "Rust $tools_pin could not be installed" "run: rustup toolchain install $tools_pin"
 }
 
-# What the tests need beyond the build: Go for the real etcd, Python for its client, the checker of these scripts.
+# ensure_test_tools STAGES: what these stages need beyond the build. The first ring asks for little, since its user may lack sudo.
 ensure_test_tools() {
   tools_missing=
-  have go || tools_missing="$tools_missing golang-go"
-  have python3 || tools_missing="$tools_missing python3"
-  python3 -c 'import ensurepip' 2>/dev/null || tools_missing="$tools_missing python3-venv"
-  have shellcheck || tools_missing="$tools_missing shellcheck"
-  # For the Rust client of etcd, whose build script compiles its messages: they import those of protobuf itself, which
-  # Debian has in the package of the C++ library, and which apt brings along only where it installs what is recommended.
-  printf 'import "google/protobuf/descriptor.proto";' | protoc -I /dev --descriptor_set_out=/dev/null /dev/stdin 2>/dev/null ||
-    tools_missing="$tools_missing protobuf-compiler libprotobuf-dev"
-  # Debian's etcdctl is of 3.4: the old client of the suites. And what makes odd certificates.
-  [ -x /usr/bin/etcdctl ] || tools_missing="$tools_missing etcd-client"
-  have openssl || tools_missing="$tools_missing openssl"
+  tools_use_go=
+  for tools_stage in $1; do
+    case $tools_stage in
+      *peers | workflow)
+        tools_use_go=yes
+        have go || tools_missing="$tools_missing golang-go"
+        ;;
+    esac
+    case $tools_stage in
+      build) [ "$(id -u)" -ne 0 ] || have ip || tools_missing="$tools_missing iproute2" ;;
+      peers | kube-peers)
+        python3 -c 'import ensurepip' 2>/dev/null || tools_missing="$tools_missing python3 python3-venv"
+        have openssl || tools_missing="$tools_missing openssl"
+        ;;
+      scripts | workflow) have shellcheck || tools_missing="$tools_missing shellcheck" ;;
+      # The build script of etcd's Rust client imports protobuf's own messages, which Debian has in the package of the C++ library.
+      tool-peers)
+        printf 'import "google/protobuf/descriptor.proto";' | protoc -I /dev --descriptor_set_out=/dev/null /dev/stdin 2>/dev/null ||
+          tools_missing="$tools_missing protobuf-compiler libprotobuf-dev"
+        ;;
+      tools) have systemd-analyze || tools_missing="$tools_missing systemd" ;;
+      install) have ip || tools_missing="$tools_missing iproute2" ;;
+    esac
+  done
   # shellcheck disable=SC2086 # a list of packages
   [ -z "$tools_missing" ] || ensure_packages $tools_missing
+  [ -z "$tools_use_go" ] || ensure_go_version
+}
+
+ensure_go_version() {
   tools_go=$(go env GOVERSION | sed 's/^go//')
   tools_wanted=$(sed -n 's/^go \([0-9.]*\).*/\1/p' tests/peers/etcd/go.mod 2>/dev/null)
   if [ -n "$tools_wanted" ] && [ "$(printf '%s\n%s\n' "$tools_wanted" "$tools_go" | sort -V | head -n 1)" != "$tools_wanted" ]; then

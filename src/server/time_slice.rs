@@ -54,9 +54,11 @@ mod tests {
 
     #[test]
     fn a_thread_keeps_its_priority_and_does_not_pass_its_slice_on() {
+        if current().is_err() {
+            return keelson_testkit::skip("sched_getattr, which this sandbox refuses");
+        }
         let on_thread = std::thread::spawn(|| {
-            // A sandbox may refuse the calls.
-            let Ok(before) = current() else { return };
+            let before = current().unwrap();
             let nice = rustix::process::nice(1).expect("a priority can be lowered");
             shorten(CLIENTS);
             let (own, later) = (current().unwrap(), std::thread::spawn(current).join().unwrap().unwrap());

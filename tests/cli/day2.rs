@@ -189,11 +189,17 @@ fn the_unit_is_shown_written_and_sound() {
     let unit = root.join("etc/systemd/system/keelson.service");
     assert!(std::fs::read_to_string(&unit).unwrap().contains("User=root"));
     assert_eq!(program.keelson(&["install", "service", "--data-dir=relative"]).code, Some(2));
-    // Where systemd is, it judges the unit itself.
+}
+
+#[test]
+#[ignore = "stage tools"]
+fn systemd_accepts_the_unit() {
+    let program = Program::new();
+    let unit = program.folder().join("keelson.service");
+    std::fs::write(&unit, program.keelson(&["install", "service", "--user=root"]).stdout).unwrap();
     let verified = Command::new("systemd-analyze").args(["verify", "--man=no"]).arg(&unit).output();
-    if let Ok(verified) = verified {
-        assert!(verified.status.success(), "{}", String::from_utf8_lossy(&verified.stderr));
-    }
+    let verified = verified.expect("systemd-analyze: apt-get install systemd");
+    assert!(verified.status.success(), "{}", String::from_utf8_lossy(&verified.stderr));
 }
 
 #[test]

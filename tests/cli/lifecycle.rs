@@ -16,10 +16,10 @@ const LONGEST_LIFE: Duration = Duration::from_secs(600);
 /// Longer than a child takes to say something, on a machine with other work.
 const NOTE_WAIT: Duration = Duration::from_secs(120);
 
-/// Not a test of its own: the body of the child. Does nothing unless asked for by the variable.
 #[test]
+#[ignore = "no stage: the tests below start it"]
 fn child() {
-    let Ok(role) = std::env::var(ROLE) else { return };
+    let role = std::env::var(ROLE).expect("a role");
     logging::install(&Logging {
         level: "info".into(),
         json: true,
@@ -58,7 +58,7 @@ impl Server {
     fn start(role: &str, notify: Option<&str>) -> Server {
         let mut command = Command::new(std::env::current_exe().unwrap());
         command
-            .args(["--exact", "lifecycle::child", "--nocapture"])
+            .args(["--exact", "lifecycle::child", "--ignored", "--nocapture"])
             .env(ROLE, role)
             .env_remove("NOTIFY_SOCKET")
             .env_remove("WATCHDOG_PID")

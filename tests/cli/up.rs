@@ -277,7 +277,7 @@ fn a_start_waits_for_the_folder_of_a_process_that_is_killed() {
 /// A measurement; the targets are those of an optimised program on a machine with nothing else to do:
 /// `cargo test --profile checked --test cli -- --ignored --nocapture fifty_first_starts`
 #[test]
-#[ignore = "measures, and needs a quiet machine"]
+#[ignore = "no stage: it measures, and needs a quiet machine"]
 fn fifty_first_starts_are_fast() {
     let mut times: Vec<Duration> = (0..50)
         .map(|_| {

@@ -6,17 +6,24 @@
 # is left alone, so the script is cheap to call again. The versions are those of tests/peers/etcd/go.mod, of
 # tests/peers/kubernetes/go.mod and of tests/clients/go/go.mod; their go.sum files pin every byte.
 #
-#   tests/peers/build.sh            all peers, except those of Kubernetes, which are minutes of compiling
-#   tests/peers/build.sh kubernetes those of Kubernetes
+#   tests/peers/build.sh            those of the first ring; --first-ring prints their names
+#   tests/peers/build.sh kubernetes Kubernetes' servers and its other clients: half an hour of compiling
 #   tests/peers/build.sh etcd ...   only the named ones: etcd etcdctl etcdutl go-client rust-client promql promtool pprof python
 #                                   kube-codec kube-testdata kube-apiserver kube-controller-manager kube-scheduler kubectl
 #                                   kubectl-1.25 kubectl-1.29 kube-peer kube-go-client kube-rust-client kube-agent kube-envtest
 #                                   kube-extension kube-scheduling helm-3 helm-4 kubelet kube-proxy coredns node-tools
-#                                   benchmark (etcd's load generator, for bench/compare.sh)
+#                                   benchmark (etcd's load generator, for bench/compare.sh) etcdctl-debian actionlint
 set -euo pipefail
+
+readonly FIRST_RING=(etcd etcdctl etcdutl etcdctl-debian go-client pprof python kubectl kube-codec kube-testdata kube-go-client kube-agent)
+if [[ $* == --first-ring ]]; then
+  echo "${FIRST_RING[*]}"
+  exit
+fi
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 tests=$(dirname "$here")
+unpack=$tests/../scripts/lib/unpack-packages.sh
 cache=${KEELSON_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/keelson}/peers
 mkdir -p "$cache"
 
@@ -187,13 +194,12 @@ build_node_tools() {
     echo "unpacking containerd, runc, busybox, nft and the CNI plug-ins" >&2
     new=$(mktemp -d "$folder.XXXXXX")
     mkdir "$new"/{bin,cni,lib,packages}
-    if ! (cd "$new/packages" && apt-get download -qq containerd runc busybox-static containernetworking-plugins nftables libnftables1 \
-      libnftnl11 libmnl0 libjansson4 libxtables12 libedit2) >&2; then
+    if ! "$unpack" "$new/packages/files" containerd runc busybox-static containernetworking-plugins nftables libnftables1 \
+      libnftnl11 libmnl0 libjansson4 libxtables12 libedit2; then
       rm -rf "$new"
-      echo "the packages could not be fetched: run apt-get update, or set KEELSON_TEST_NODE_TOOLS to a folder with these programs" >&2
+      echo "the packages could not be fetched: set KEELSON_TEST_NODE_TOOLS to a folder with these programs" >&2
       exit 1
     fi
-    for name in "$new"/packages/*.deb; do dpkg-deb --extract "$name" "$new/packages/files"; done
     take() { cp "$(find "$new/packages/files" -type f -perm -100 -name "$1" -print -quit)" "$new/$2/"; }
     for name in containerd containerd-shim-runc-v2 ctr runc busybox; do take "$name" bin; done
     for name in bridge host-local loopback portmap; do take "$name" cni; done
@@ -209,6 +215,17 @@ END
     mv -T "$new" "$folder"
   fi
   echo "$folder"
+}
+
+# The distribution's etcdctl, which is some releases older than ours.
+build_debian_etcdctl() {
+  local folder=$cache/etcdctl-debian
+  if [[ ! -x $folder/etcdctl ]]; then
+    "$unpack" "$folder/files" etcd-client
+    mv "$folder/files/usr/bin/etcdctl" "$folder/"
+    rm -rf "$folder/files"
+  fi
+  echo "$folder/etcdctl"
 }
 
 # CoreDNS with two of its plug-ins. Only the recorder of the DNS comparison needs it.
@@ -245,6 +262,8 @@ build() {
     etcd) build_etcd_tool etcd go.etcd.io/etcd/server/v3 ;;
     etcdctl) build_etcd_tool etcdctl go.etcd.io/etcd/etcdctl/v3 ;;
     etcdutl) build_etcd_tool etcdutl go.etcd.io/etcd/etcdutl/v3 ;;
+    etcdctl-debian) build_debian_etcdctl ;;
+    actionlint) own actionlint "$here/actionlint" in_go github.com/rhysd/actionlint/cmd/actionlint ;;
     benchmark) build_etcd_tool benchmark go.etcd.io/etcd/v3/tools/benchmark ;;
     kube-apiserver | kube-controller-manager | kube-scheduler | kubectl | kubelet | kube-proxy) build_kubernetes_tool "$1" ;;
     kubectl-*) build_old_kubectl "$1" ;;
@@ -271,7 +290,7 @@ build() {
 }
 
 if [[ $# -eq 0 ]]; then
-  set -- etcd etcdctl etcdutl go-client rust-client promql promtool pprof python kube-codec kube-testdata
+  set -- "${FIRST_RING[@]}"
 fi
 if [[ $* == kubernetes ]]; then
   set -- etcd etcdctl python kube-apiserver kube-controller-manager kube-scheduler kube-peer kubectl kubectl-1.25 \

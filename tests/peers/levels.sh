@@ -2,7 +2,7 @@
 # Builds the Keelson of each earlier format level from this clone's history into the cache, then runs a command.
 #
 #   tests/peers/levels.sh [COMMAND...]            builds what is missing: some ten minutes for each level, once
-#   tests/peers/levels.sh --if-built COMMAND...   builds nothing; exits with 77 ("left out") if a program is missing
+#   tests/peers/levels.sh --if-built COMMAND...   builds nothing; exits with 77 if a program is missing
 set -eu
 
 cd "$(dirname "$0")/../.."

@@ -99,15 +99,15 @@ pub struct ControlPlane {
 }
 
 impl ControlPlane {
-    /// Starts one in a folder of its own, with nobody beside it. `None` means "skip", with the reason printed.
+    /// Starts one in a folder of its own, with nobody beside it.
     ///
     /// # Panics
-    /// If it does not become ready, or is missing and peers are required.
-    pub fn start() -> Option<Self> {
-        Self::start_with(Beside::Nobody)
+    /// If it does not become ready, or is missing.
+    pub fn start() -> Self {
+        Self::start_with_flags(&[])
     }
 
-    /// The same with others beside it.
+    /// The same with others beside it; `None` as from [`network::isolate`].
     ///
     /// # Panics
     /// As [`Self::start`].
@@ -117,14 +117,14 @@ impl ControlPlane {
 
     /// As [`Self::start_with`], with more flags.
     pub fn start_beside(beside: Beside, flags: &[String]) -> Option<Self> {
-        let program = Program::Keelson.require()?;
+        let program = Program::Keelson.require();
         beside.prepare()?;
         Some(Self::launch(program, [&beside.flags(), flags].concat(), |_| {}))
     }
 
     /// As [`Self::start`], with more flags.
-    pub fn start_with_flags(flags: &[String]) -> Option<Self> {
-        Some(Self::launch(Program::Keelson.require()?, [&Beside::Nobody.flags(), flags].concat(), |_| {}))
+    pub fn start_with_flags(flags: &[String]) -> Self {
+        Self::launch(Program::Keelson.require(), [&Beside::Nobody.flags(), flags].concat(), |_| {})
     }
 
     /// Starts `program` in this thread's network, on a data folder that `fill` may create.
@@ -200,24 +200,27 @@ struct Member {
 }
 
 impl Quorum {
-    /// Starts so many `keelson server` with nobody beside them. `None` means "skip", with the reason printed.
+    /// Starts so many `keelson server` with nobody beside them.
     ///
     /// Another leader is elected when there was none for `election_ms`. A second is what the program has by itself; a test that is
     /// not about elections waits longer, since a busy machine may hold a leader up, and a write that is under way then may fail.
     ///
     /// # Panics
     /// As [`ControlPlane::start`].
-    pub fn start(size: usize, election_ms: u64) -> Option<Self> {
-        Self::start_with(size, election_ms, Beside::Nobody)
+    pub fn start(size: usize, election_ms: u64) -> Self {
+        Self::launch(size, election_ms, Beside::Nobody)
     }
 
-    /// The same with others beside each of them.
+    /// The same with others beside each of them; `None` as from [`network::isolate`].
     ///
     /// # Panics
     /// As [`ControlPlane::start`].
     pub fn start_with(size: usize, election_ms: u64, beside: Beside) -> Option<Self> {
-        let program = Program::Keelson.require()?;
-        beside.prepare()?;
+        beside.prepare().map(|()| Self::launch(size, election_ms, beside))
+    }
+
+    fn launch(size: usize, election_ms: u64, beside: Beside) -> Self {
+        let program = Program::Keelson.require();
         let folder = tempfile::tempdir().expect("a folder");
         let peers: Vec<String> = (0..size).map(|_| format!("http://127.0.0.1:{}", free_port())).collect();
         let named = peers.iter().enumerate().map(|(number, url)| format!("m{number}={url}"));
@@ -255,7 +258,7 @@ impl Quorum {
             let place = quorum.place(number);
             await_ready(&mut quorum.members[number].process, &place);
         }
-        Some(quorum)
+        quorum
     }
 
     fn place(&self, member: usize) -> PathBuf {

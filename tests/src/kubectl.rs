@@ -13,7 +13,10 @@ use crate::clock::{Deadline, pause_thread};
 use crate::cluster::READY_WAIT;
 use crate::control_plane::Access;
 
-const LOOK_PAUSE: Duration = Duration::from_millis(50);
+/// A look is a process, which costs about half of this in processor time.
+pub const LOOK_PAUSE: Duration = Duration::from_millis(200);
+/// Settings of Go's runtime that make a short run of kubectl cheaper.
+pub const THRIFTY: [(&str, &str); 2] = [("GOGC", "1000"), ("GOMAXPROCS", "1")];
 
 pub struct Kubectl {
     program: PathBuf,
@@ -43,6 +46,7 @@ impl Kubectl {
             .current_dir(self.folder.path())
             .env("HOME", self.folder.path())
             .env("KUBECONFIG", self.folder.path().join("config"))
+            .envs(THRIFTY)
             .stdin(Stdio::null());
         command
     }

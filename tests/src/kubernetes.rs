@@ -27,13 +27,13 @@ pub struct RealApiServer {
 }
 
 impl RealApiServer {
-    /// Starts them; `flags` are more flags of the API server. `None` means "skip", with the reason printed.
+    /// Starts them; `flags` are more flags of the API server.
     ///
     /// # Panics
-    /// If they do not become ready, or are missing and peers are required.
-    pub fn start(flags: &[&str]) -> Option<Self> {
-        let (etcd, apiserver) = (Program::Etcd.require()?, Program::KubeApiserver.require()?);
-        let mut process = Command::new(Program::KubePeer.require()?)
+    /// If they do not become ready, or are missing.
+    pub fn start(flags: &[&str]) -> Self {
+        let (etcd, apiserver) = (Program::Etcd.require(), Program::KubeApiserver.require());
+        let mut process = Command::new(Program::KubePeer.require())
             .arg("-etcd")
             .arg(etcd)
             .arg("-apiserver")
@@ -51,7 +51,7 @@ impl RealApiServer {
         output.read_line(&mut line).expect("a line of kube-peer");
         let places: Value = serde_json::from_str(&line).expect("kube-peer says where the servers are");
         let place = |name: &str| places[name].as_str().expect("a place").to_owned();
-        Some(Self { process, folder: place("folder").into(), server: place("server"), etcd: place("etcd") })
+        Self { process, folder: place("folder").into(), server: place("server"), etcd: place("etcd") }
     }
 
     /// The URL of the API server.

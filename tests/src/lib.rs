@@ -23,9 +23,10 @@ pub mod golden;
 pub mod http;
 pub mod kubectl;
 pub mod kubernetes;
-pub mod missing;
 pub mod network;
-pub mod peers;
 pub mod random;
+pub mod recording;
 pub mod seen;
 pub mod tools;
+
+pub use keelson_testkit::{peers, rerun, skip, test_name};

@@ -7,19 +7,19 @@
 //! - Other tests of the same program are in networks of their own.
 
 use std::fs;
+use std::io;
 use std::net::UdpSocket;
 use std::os::fd::AsRawFd;
-use std::process::{Command, Stdio};
-use std::{io, thread};
+use std::process::Command;
 
 use crate::cluster::free_port;
-use crate::environment::switch;
+use crate::{rerun, skip};
 
 /// Takes the calling thread, which is that of a test, into such a network, unless it is in one. `None` means that the test has nothing
-/// left to do: it has run elsewhere, or is skipped with the reason printed.
+/// left to do: it has run elsewhere, or is skipped.
 ///
 /// # Panics
-/// If the test has failed elsewhere, or there can be no such network and peers are required.
+/// If the test has failed elsewhere.
 pub fn isolate() -> Option<()> {
     if !has_way_out() {
         return Some(());
@@ -32,23 +32,16 @@ pub fn isolate() -> Option<()> {
         assert!(!has_way_out(), "a new network is empty");
         return Some(());
     }
-    let error = io::Error::last_os_error();
-    // SAFETY: reads a number of this process.
-    let is_root = unsafe { libc::geteuid() } == 0;
-    if is_root || !run_as_root(&["true"]) {
-        let message = format!("no network without a way out can be made here ({error}): run this as root");
-        assert!(!switch("KEELSON_REQUIRE_PEERS"), "{message}");
-        println!("SKIPPED: {message}");
-        return None;
+    let as_root = || {
+        let mut unshare = Command::new("unshare");
+        unshare.arg("--map-root-user");
+        unshare
+    };
+    // Ubuntu allows a user namespace, but nothing in it.
+    match rerun::is_possible(as_root().args(["unshare", "--net"])) {
+        true => rerun::through(&mut as_root()),
+        false => skip("root or user namespaces"),
     }
-    let program = std::env::current_exe().expect("this program");
-    let thread = thread::current();
-    // The harness names the threads of tests after them.
-    let test = thread.name().filter(|name| *name != "main").expect("the thread of a test");
-    assert!(
-        run_as_root(&[&program.to_string_lossy(), "--exact", test, "--include-ignored", "--nocapture"]),
-        "failed, see above"
-    );
     None
 }
 
@@ -75,17 +68,11 @@ fn raise_loopback() -> io::Result<()> {
     }
 }
 
-/// Whether a command ends well as the root of a user namespace.
-fn run_as_root(command: &[&str]) -> bool {
-    let mut unshare = Command::new("unshare");
-    unshare.arg("--map-root-user").args(command).stdin(Stdio::null());
-    unshare.status().is_ok_and(|status| status.success())
-}
-
 #[cfg(test)]
 mod tests {
     use std::io::ErrorKind;
     use std::net::{TcpListener, TcpStream};
+    use std::thread;
 
     use super::*;
 

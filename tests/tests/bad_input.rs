@@ -1,6 +1,6 @@
 //! Input that no honest client sends: the server under test must answer like real etcd, or at least stay alive.
 //!
-//! `cargo test -p keelson-tests --test bad_input`. Where etcd's answer is part of the API it is compared; where etcd itself
+//! `cargo test -p keelson-tests --test processes bad_input::`. Where etcd's answer is part of the API it is compared; where etcd itself
 //! breaks (three of the cases), only the server under test is asked.
 
 use std::time::Duration;
@@ -12,7 +12,6 @@ use keelson_tests::client::Client;
 use keelson_tests::clock;
 use keelson_tests::cluster::{Cluster, Kind, Options, READY_WAIT};
 use keelson_tests::http::{get, request};
-use keelson_tests::missing::{Feature, lacks};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
@@ -89,7 +88,7 @@ async fn start(kind: Kind, flags: &[&str]) -> Cluster {
 }
 
 async fn on_each(flags: &[&str], test: impl AsyncFn(&Cluster, Client)) {
-    for kind in Kind::each(&[]) {
+    for kind in Kind::each() {
         println!("{kind:?}");
         let cluster = start(kind, flags).await;
         let client = Client::lazy(&cluster.member(0).client_url());
@@ -99,12 +98,9 @@ async fn on_each(flags: &[&str], test: impl AsyncFn(&Cluster, Client)) {
     }
 }
 
-/// Only the server under test, where etcd breaks: skipped when etcd is under test.
+/// Only Keelson, where etcd breaks.
 async fn on_keelson(test: impl AsyncFn(&Cluster, Client)) {
-    if Kind::subject() == Kind::Etcd || Kind::subject().require().is_none() {
-        return;
-    }
-    let cluster = start(Kind::subject(), &[]).await;
+    let cluster = start(Kind::Keelson, &[]).await;
     let client = Client::lazy(&cluster.member(0).client_url());
     test(&cluster, client.clone()).await;
     client.ping(READY_WAIT).await.expect("the server still serves");
@@ -210,9 +206,6 @@ async fn plain_http_on_the_client_port_gets_http_answers() {
     on_each(&[], async |cluster, _| {
         let address = cluster.member(0).client_address();
         assert_eq!(get(&address, "/nonsense").await.unwrap().status, 404);
-        if lacks(cluster, Feature::Gateway).await {
-            return;
-        }
         assert_eq!(get(&address, "/v3/kv/range").await.unwrap().status, 501);
         let bad = request(&address, "POST", "/v3/kv/range", "{not json").await.unwrap();
         assert_eq!(bad.status, 400);

@@ -1,18 +1,17 @@
 //! Foreign clients on one and on three members: etcd's Go client with its recipes, a Rust client, two Python clients.
 //!
-//! `cargo test -p keelson-tests --test clients`. The programs are in `tests/clients`, their builds in `tests/peers/build.sh`.
+//! `cargo test -p keelson-tests --test processes clients::`. The programs are in `tests/clients`, their builds in `tests/peers/build.sh`.
 //! Every program also runs against real etcd, so a failure there is a failure of the program.
 
 use std::path::Path;
 
 use keelson_tests::cluster::{Cluster, Kind, Options, READY_WAIT};
 use keelson_tests::environment::tests_folder;
-use keelson_tests::missing::{Feature, lacks};
 use keelson_tests::peers::Program;
 use keelson_tests::tools::{COMMAND_WAIT, run};
 
 async fn on_each(size: usize, test: impl AsyncFn(&Cluster)) {
-    for kind in Kind::each(&[]) {
+    for kind in Kind::each() {
         println!("{kind:?}, {size} members");
         // No syncs, since nothing crashes here: each suite of the Go client has a minute, on a busy disk too.
         let options = Options::new(kind, size).quick().flag("--unsafe-no-fsync").flag("--log-level=error");
@@ -32,42 +31,28 @@ fn succeed(program: &Path, arguments: &[&str], wanted_lines: usize) {
     assert!(passed >= wanted_lines, "only {passed} of {wanted_lines} suites ran");
 }
 
-/// The features this server lacks, as the programs' flag wants them.
-async fn without(cluster: &Cluster) -> String {
-    let mut names = Vec::new();
-    for feature in [Feature::Auth, Feature::Gateway, Feature::Locks] {
-        if lacks(cluster, feature).await {
-            names.push(feature.name());
-        }
-    }
-    names.join(",")
-}
-
 async fn go(size: usize) {
-    let Some(program) = Program::GoClient.require() else { return };
+    let program = Program::GoClient.require();
     on_each(size, async |cluster| {
-        let without = without(cluster).await;
-        succeed(&program, &["-endpoints", &cluster.endpoints(), "-without", &without], 14);
+        succeed(&program, &["-endpoints", &cluster.endpoints()], 15);
     })
     .await;
 }
 
 async fn python(size: usize) {
-    let Some(program) = Program::Python.require() else { return };
+    let program = Program::Python.require();
     let script = tests_folder().join("clients/python/smoke.py");
     let script = script.to_str().expect("a path in UTF-8");
     on_each(size, async |cluster| {
-        let without = without(cluster).await;
-        succeed(&program, &[script, &cluster.member(size - 1).client_address(), &without], 6);
+        succeed(&program, &[script, &cluster.member(size - 1).client_address()], 6);
     })
     .await;
 }
 
 async fn rust(size: usize) {
-    let Some(program) = Program::RustClient.require() else { return };
+    let program = Program::RustClient.require();
     on_each(size, async |cluster| {
-        let without = without(cluster).await;
-        succeed(&program, &[&cluster.endpoints(), &without], 4);
+        succeed(&program, &[&cluster.endpoints()], 4);
     })
     .await;
 }
@@ -93,20 +78,22 @@ async fn the_python_clients_work_on_three_members() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "stage tools"]
 async fn the_rust_client_works_on_one_member() {
     rust(1).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "stage tools"]
 async fn the_rust_client_works_on_three_members() {
     rust(3).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn grpc_for_python_works_on_a_unix_socket() {
-    let Some(python) = Program::Python.require() else { return };
+    let python = Program::Python.require();
     let script = tests_folder().join("clients/python/unix_socket.py");
-    for kind in Kind::each(&[]) {
+    for kind in Kind::each() {
         let mut cluster = Cluster::prepare(Options::new(kind, 1).quick()).expect("a folder");
         let socket = format!("unix://{}", cluster.folder().join("store.sock").display());
         let urls = format!("--listen-client-urls={},{socket}", cluster.member(0).client_url());

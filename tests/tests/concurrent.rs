@@ -1,6 +1,6 @@
 //! Concurrent clients on an undisturbed cluster, judged by the replay checker: what lockstep comparison cannot see.
 //!
-//! `cargo test -p keelson-tests --test concurrent`. More: `KEELSON_CONCURRENT_OPS` (acknowledged operations per run),
+//! `cargo test -p keelson-tests --test processes concurrent::`. More: `KEELSON_CONCURRENT_OPS` (acknowledged operations per run),
 //! `KEELSON_CONCURRENT_SEED`. One seed repeats the choices of each client, not how they meet.
 
 use std::sync::Arc;
@@ -33,9 +33,6 @@ async fn term(cluster: &Cluster) -> u64 {
 
 async fn run(size: usize) {
     let kind = Kind::subject();
-    if kind.require().is_none() {
-        return;
-    }
     let (wanted, seed): (u64, u64) =
         (number("KEELSON_CONCURRENT_OPS", 5_000), number("KEELSON_CONCURRENT_SEED", 1));
     let options = Options::new(kind, size).quick().flag("--watch-progress-notify-interval=200ms");

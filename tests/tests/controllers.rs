@@ -1,6 +1,6 @@
 //! kubectl deletes things, and they are gone when it says so: the controllers of the real program.
 //!
-//! `cargo test -p keelson-tests --test controllers`. What each controller does in which case is tested in
+//! `cargo test -p keelson-tests --test processes controllers::`. What each controller does in which case is tested in
 //! `controlplane/controllers`, without a program and without time.
 
 use keelson_tests::control_plane::{Beside, ControlPlane};
@@ -11,7 +11,7 @@ const OWNED: &str = "get replicasets,pods -o name";
 
 #[test]
 fn kubectl_deletes_namespaces_and_what_depends_on_others() {
-    let Some(program) = Program::Kubectl.require() else { return };
+    let program = Program::Kubectl.require();
     let Some(keelson) = ControlPlane::start_with(Beside::All(1)) else { return };
     let kubectl = Kubectl::new(&program, &keelson.access());
 

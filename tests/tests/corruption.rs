@@ -1,6 +1,6 @@
 //! A member whose data were changed behind its back is found, named, and answers no clients until it is replaced.
 //!
-//! `cargo test -p keelson-tests --test corruption`. Keelson only: etcd's check finds some of this when it is switched on, and
+//! `cargo test -p keelson-tests --test processes corruption::`. Keelson only: etcd's check finds some of this when it is switched on, and
 //! there is no way to damage one of its members that would leave ours comparable.
 
 use std::path::Path;
@@ -92,7 +92,7 @@ fn refused<T: std::fmt::Debug>(answer: Result<T, Status>) {
 
 #[tokio::test]
 async fn a_periodic_check_names_the_damaged_member_which_answers_no_more() {
-    let Some(kind) = Kind::keelson_only(&[]) else { return };
+    let kind = Kind::Keelson;
     let flags =
         ["--corrupt-check-time=1s", "--feature-gates=InitialCorruptCheck=false,CompactHashCheck=false"];
     let (mut cluster, victim) = damaged(kind, &flags).await;
@@ -153,7 +153,7 @@ async fn a_periodic_check_names_the_damaged_member_which_answers_no_more() {
 
 #[tokio::test]
 async fn a_compaction_shows_the_damaged_member() {
-    let Some(kind) = Kind::keelson_only(&[]) else { return };
+    let kind = Kind::Keelson;
     let flags = [
         "--corrupt-check-time=0",
         "--compact-hash-check-time=1s",
@@ -178,7 +178,7 @@ async fn a_compaction_shows_the_damaged_member() {
 
 #[tokio::test]
 async fn a_damaged_member_does_not_start_beside_sound_ones() {
-    let Some(kind) = Kind::keelson_only(&[]) else { return };
+    let kind = Kind::Keelson;
     let (mut cluster, victim) = damaged(kind, &[]).await;
     let sound = (victim + 1) % 3;
     cluster.member_mut(victim).start().unwrap();

@@ -1,8 +1,8 @@
 //! Processes die, freeze and stop under load; no acknowledged write may be lost, no read may be stale, no watch may skip.
 //!
-//! `cargo test -p keelson-tests --test crash`. Longer runs:
+//! `cargo test -p keelson-tests --test processes crash::`. Longer runs:
 //! `KEELSON_CRASH_CYCLES=1000 KEELSON_CRASH_CLUSTER_CYCLES=1000 KEELSON_CRASH_FREEZE_CYCLES=500 KEELSON_CRASH_SEED=7
-//! KEELSON_TEST_DIR=/somewhere/on/a/disk cargo test --release -p keelson-tests --test crash`.
+//! KEELSON_TEST_DIR=/somewhere/on/a/disk cargo test --release -p keelson-tests --test processes crash::`.
 //! The data directories must be on a real file system: tmpfs hides lost syncs. One seed repeats the choices, not the timing.
 
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use keelson_tests::crash::nemesis::{Disturbance, Done, torment};
 use keelson_tests::crash::recorder::Recorder;
 use keelson_tests::crash::verify::verify;
 use keelson_tests::crash::watchers::Watcher;
-use keelson_tests::environment::number;
+use keelson_tests::environment::{number, sized};
 use keelson_tests::random::Random;
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
@@ -28,15 +28,12 @@ const WATCHERS: usize = 1;
 static MACHINE: Mutex<()> = Mutex::const_new(());
 
 /// Real etcd restarts in about a second and serves to test the test: it gets few cycles unless told otherwise.
-fn cycles(name: &str, keelson: usize, etcd: usize) -> usize {
-    number(name, if Kind::subject() == Kind::Keelson { keelson } else { etcd })
+fn cycles(name: &str, [short, long]: [usize; 2], etcd: usize) -> usize {
+    if Kind::subject() == Kind::Keelson { sized(name, short, long) } else { number(name, etcd) }
 }
 
 async fn run(size: usize, choices: &[Disturbance], cycles: usize) {
     let kind = Kind::subject();
-    if kind.require().is_none() {
-        return;
-    }
     let _machine = MACHINE.lock().await;
     let seed: u64 = number("KEELSON_CRASH_SEED", 1);
     let mut options =
@@ -87,26 +84,26 @@ fn report(choices: &[Disturbance], done: &Done, verdict: &Verdict) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_single_member_killed_under_load_loses_nothing() {
-    run(1, &[Disturbance::KillOne], cycles("KEELSON_CRASH_CYCLES", 200, 8)).await;
+    run(1, &[Disturbance::KillOne], cycles("KEELSON_CRASH_CYCLES", [50, 200], 8)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_members_killed_under_load_lose_nothing() {
     let choices = [Disturbance::KillOne, Disturbance::KillLeader, Disturbance::KillAll];
-    run(3, &choices, cycles("KEELSON_CRASH_CLUSTER_CYCLES", 50, 6)).await;
+    run(3, &choices, cycles("KEELSON_CRASH_CLUSTER_CYCLES", [20, 50], 6)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_frozen_leader_answers_no_stale_read_when_it_goes_on() {
-    run(3, &[Disturbance::FreezeLeader], cycles("KEELSON_CRASH_FREEZE_CYCLES", 15, 4)).await;
+    run(3, &[Disturbance::FreezeLeader], cycles("KEELSON_CRASH_FREEZE_CYCLES", [5, 15], 4)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_stopped_in_an_orderly_way_lose_nothing() {
-    run(3, &[Disturbance::Terminate], cycles("KEELSON_CRASH_TERM_CYCLES", 15, 4)).await;
+    run(3, &[Disturbance::Terminate], cycles("KEELSON_CRASH_TERM_CYCLES", [5, 15], 4)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_single_member_stopped_in_an_orderly_way_loses_nothing() {
-    run(1, &[Disturbance::Terminate], cycles("KEELSON_CRASH_TERM_CYCLES", 15, 4)).await;
+    run(1, &[Disturbance::Terminate], cycles("KEELSON_CRASH_TERM_CYCLES", [5, 15], 4)).await;
 }

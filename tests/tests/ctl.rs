@@ -1,6 +1,6 @@
 //! `keelson ctl` beside etcdctl: the same commands on the same server, the same bytes and exit codes.
 //!
-//! `cargo test -p keelson-tests --test ctl`. Reads and faults are compared byte by byte on one server; changes on two fresh
+//! `cargo test -p keelson-tests --test processes ctl::`. Reads and faults are compared byte by byte on one server; changes on two fresh
 //! servers, after masking ids and durations. Error lines are compared where etcdctl has more to say than a timeout.
 //! Deliberate differences are listed where they are left out: help texts, and what etcdctl breaks off with a panic.
 
@@ -22,12 +22,12 @@ struct Pair {
 type Outcome = (Option<i32>, Vec<u8>, Vec<String>);
 
 impl Pair {
-    fn of(cluster: &Cluster) -> Option<Self> {
-        Some(Self {
-            etcdctl: Program::Etcdctl.require()?,
-            keelson: Program::Keelson.require()?,
+    fn of(cluster: &Cluster) -> Self {
+        Self {
+            etcdctl: Program::Etcdctl.require(),
+            keelson: Program::Keelson.require(),
             endpoints: format!("--endpoints={}", cluster.endpoints()),
-        })
+        }
     }
 
     fn one(&self, program: &Path, first: &[&str], line: &[&str], stdin: &str) -> Outcome {
@@ -95,9 +95,9 @@ fn options(kind: Kind) -> Options {
 }
 
 async fn each(script: impl AsyncFn(&Pair, &Cluster)) {
-    for kind in Kind::each(&[Program::Etcdctl, Program::Keelson]) {
+    for kind in Kind::each() {
         let cluster = Cluster::start(options(kind)).await.expect("the server starts");
-        let Some(pair) = Pair::of(&cluster) else { return };
+        let pair = Pair::of(&cluster);
         script(&pair, &cluster).await;
     }
 }
@@ -360,10 +360,9 @@ async fn changes(shell: &mut Shell, _: &Cluster) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn changes_are_equal_after_masking() {
-    let (Some(etcdctl), Some(keelson)) = (Program::Etcdctl.require(), Program::Keelson.require()) else {
-        return;
-    };
-    for kind in Kind::each(&[Program::Etcdctl]) {
+    let etcdctl = Program::Etcdctl.require();
+    let keelson = Program::Keelson.require();
+    for kind in Kind::each() {
         let mut transcripts = Vec::new();
         for program in [&etcdctl, &keelson] {
             let cluster = Cluster::start(options(kind)).await.expect("the server starts");
@@ -390,8 +389,8 @@ async fn changes_are_equal_after_masking() {
 /// Keys and their changes arrive at another cluster; the other end is looked at until they have.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_mirror_copies_and_follows() {
-    let Some(keelson) = Program::Keelson.require() else { return };
-    for kind in Kind::each(&[]) {
+    let keelson = Program::Keelson.require();
+    for kind in Kind::each() {
         let source = Cluster::start(options(kind)).await.expect("the server starts");
         let target = Cluster::start(options(kind)).await.expect("the server starts");
         let (here, there) = (

@@ -1,6 +1,6 @@
 //! What `keelson ctl` says when something is wrong: what was tried, what was seen, what to do.
 //!
-//! `cargo test -p keelson-tests --test diagnoses`. Every failure is a real one: a server with that certificate, a port with
+//! `cargo test -p keelson-tests --test processes diagnoses::`. Every failure is a real one: a server with that certificate, a port with
 //! nobody behind it, a quota that is full. The texts are compared whole, after masking ports, ids, paths, dates and sizes;
 //! `KEELSON_TEST_RECORD=1` prints them instead.
 //!
@@ -23,7 +23,7 @@ use keelson_tests::tools::{COMMAND_WAIT, mask, run};
 
 /// Runs the client and returns its exit code and masked words.
 fn fails(arguments: &[&str], stdin: &str) -> (Option<i32>, String) {
-    let program = Program::Keelson.require().expect("asked for before");
+    let program = Program::Keelson.require();
     let all: Vec<&str> = ["ctl"].into_iter().chain(arguments.iter().copied()).collect();
     let output = run(&program, &all, stdin, COMMAND_WAIT);
     let text = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -87,15 +87,8 @@ fn check(name: &str, got: (Option<i32>, String), code: i32) {
     }
 }
 
-fn ready() -> bool {
-    Program::Keelson.require().is_some()
-}
-
 #[test]
 fn nobody_is_there() {
-    if !ready() {
-        return;
-    }
     let refused = format!("--endpoints=127.0.0.1:{}", free_port());
     check("refused", answered(&[&refused, "get", "a"]), 2);
     // With its empty label the name is rejected by the resolver itself, whatever name servers the machine has.
@@ -111,9 +104,6 @@ fn nobody_is_there() {
 /// A full queue of connections takes no more and refuses none: the silence of a firewall, without a network.
 #[test]
 fn nobody_answers() {
-    if !ready() {
-        return;
-    }
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("its address");
     // SAFETY: an integer and a descriptor that is open as long as `listener`; on a socket that listens already this sets
@@ -132,9 +122,6 @@ fn nobody_answers() {
 
 #[test]
 fn something_else_is_there() {
-    if !ready() {
-        return;
-    }
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("its address");
     std::thread::spawn(move || {
@@ -175,9 +162,6 @@ async fn secure(kind: Kind, leaf: &Pair, (good, ca): (&Pair, &Path), more: &[Str
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tls_goes_wrong() {
-    if !ready() {
-        return;
-    }
     let folder = tempfile::tempdir().expect("a folder");
     let (authority, other) = (Authority::new("authority"), Authority::new("other"));
     let ca = write(folder.path(), "ca.pem", &authority.pem());
@@ -192,7 +176,7 @@ async fn tls_goes_wrong() {
     let named = authority.issue(named).write(folder.path(), "named");
     let flag = |name: &str, path: &Path| format!("--{name}={}", path.display());
     let cacert = flag("cacert", &ca);
-    for kind in Kind::each(&[]) {
+    for kind in Kind::each() {
         let plain = Cluster::start(Options::new(kind, 1).quick()).await.expect("the server starts");
         let at = |cluster: &Cluster, scheme: &str| {
             format!("--endpoints={scheme}{}", cluster.member(0).client_address())
@@ -226,10 +210,7 @@ async fn tls_goes_wrong() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_store_refuses() {
-    if !ready() {
-        return;
-    }
-    for kind in Kind::each(&[]) {
+    for kind in Kind::each() {
         // No syncs, since nothing crashes here: on a busy disk they cost answers.
         let options = Options::new(kind, 1).quick().flag("--unsafe-no-fsync");
         let options = options.flag("--bcrypt-cost=4").flag("--quota-backend-bytes=8000000");
@@ -270,10 +251,7 @@ async fn the_store_refuses() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_cluster_cannot_agree() {
-    if !ready() {
-        return;
-    }
-    for kind in Kind::each(&[]) {
+    for kind in Kind::each() {
         // The client gives up after three seconds. A member without a leader answers by itself after three election timeouts.
         let options = Options::new(kind, 3).quick().steady();
         let mut cluster = Cluster::start(options).await.expect("the servers start");
@@ -301,8 +279,8 @@ async fn the_cluster_cannot_agree() {
 /// The doctor asks a running store for leader, quota and time; the bundle has its metrics and status.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_running_store_is_examined() {
-    let Some(program) = Program::Keelson.require() else { return };
-    for kind in Kind::each(&[]) {
+    let program = Program::Keelson.require();
+    for kind in Kind::each() {
         let cluster = Cluster::start(Options::new(kind, 1).quick()).await.expect("the server starts");
         let endpoints = format!("--endpoints={}", cluster.endpoints());
         let data = format!("--data-dir={}", cluster.folder().join("nobody").display());

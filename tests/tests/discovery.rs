@@ -1,6 +1,6 @@
 //! First members that are not told of each other: by a discovery service, by DNS.
 //!
-//! `cargo test -p keelson-tests --test discovery`. The service is a real etcd and a Keelson in turn, and so are the members
+//! `cargo test -p keelson-tests --test processes discovery::`. The service is a real etcd and a Keelson in turn, and so are the members
 //! that ask it. DNS is Keelson's alone: etcd asks only the servers of `/etc/resolv.conf`, at port 53.
 
 use std::process::Command;
@@ -61,7 +61,7 @@ async fn found_each_other(cluster: &Cluster) {
 
 #[tokio::test]
 async fn three_members_find_each_other_at_a_service_and_a_fourth_is_refused() {
-    let kinds = Kind::each(&[]);
+    let kinds = Kind::each();
     for service_kind in &kinds {
         for kind in &kinds {
             println!("{kind:?} at {service_kind:?}");
@@ -125,7 +125,7 @@ async fn find_at_a_service(service_kind: Kind, kind: Kind) {
 
 #[tokio::test]
 async fn three_members_and_the_client_find_each_other_in_dns() {
-    let Some(kind) = Kind::keelson_only(&[]) else { return };
+    let kind = Kind::Keelson;
     const DOMAIN: &str = "cluster.test";
     let mut cluster =
         Cluster::prepare(Options::new(kind, 3).quick().unlisted().flag(format!("--discovery-srv={DOMAIN}")))
@@ -149,7 +149,7 @@ async fn three_members_and_the_client_find_each_other_in_dns() {
     found_each_other(&cluster).await;
 
     let ctl = |arguments: &[&str]| {
-        let program = Program::Keelson.require().expect("it runs already");
+        let program = Program::Keelson.require();
         let mut command = Command::new(program);
         command.arg("ctl").args(PATIENCE).args(arguments).env("KEELSON_NAMESERVER", &nameserver);
         let output = command.output().expect("the client runs");

@@ -21,17 +21,16 @@ struct Report {
     memory_kib: BTreeMap<String, Vec<u64>>,
 }
 
-/// Runs the suites on a pair of programs; `None` means "skip", with the reason printed.
-fn suites(count: usize, etcd: Program, apiserver: Program) -> Option<Report> {
+/// Runs the suites on a pair of programs.
+fn suites(count: usize, etcd: Program, apiserver: Program) {
     let folder = tempfile::tempdir().unwrap();
     let link = |program: Program, name: &str| {
-        let program = std::path::absolute(program.require()?).unwrap();
+        let program = std::path::absolute(program.require()).unwrap();
         symlink(program, folder.path().join(name)).unwrap();
-        Some(())
     };
-    link(etcd, "etcd")?;
-    link(apiserver, "kube-apiserver")?;
-    let report = run(&Program::KubeEnvtest.require()?, count, folder.path());
+    link(etcd, "etcd");
+    link(apiserver, "kube-apiserver");
+    let report = run(&Program::KubeEnvtest.require(), count, folder.path());
     println!(
         "{count} of {etcd:?} and {apiserver:?}: ready after {} ms, done after {} ms",
         report.ready_ms, report.done_ms
@@ -42,7 +41,6 @@ fn suites(count: usize, etcd: Program, apiserver: Program) -> Option<Report> {
         assert_eq!(kib.len(), count, "each environment has processes of its own");
     }
     assert_eq!(report.memory_kib.len(), 2);
-    Some(report)
 }
 
 fn run(program: &Path, count: usize, assets: &Path) -> Report {
@@ -57,15 +55,22 @@ fn run(program: &Path, count: usize, assets: &Path) -> Report {
 }
 
 #[test]
+#[ignore = "stage kubernetes"]
 fn operators_are_tested_on_links_to_keelson_as_on_the_real_programs() {
-    suites(1, Program::Etcd, Program::KubeApiserver);
     suites(1, Program::Keelson, Program::Keelson);
+}
+
+#[test]
+#[ignore = "stage kubernetes"]
+fn the_suites_pass_on_the_real_programs() {
+    suites(1, Program::Etcd, Program::KubeApiserver);
 }
 
 /// `tests/cli/kube_apiserver` gives each flag of that list to the link, which also knows the gates of the other list.
 #[test]
+#[ignore = "stage kubernetes"]
 fn the_recorded_flags_and_gates_are_those_of_the_real_help() {
-    let Some(real) = Program::KubeApiserver.require() else { return };
+    let real = Program::KubeApiserver.require();
     let help = String::from_utf8(Command::new(real).arg("--help").output().unwrap().stdout).unwrap();
     let flags = include_str!("../../src/config/table/kube-apiserver-1.37-flags.txt");
     let gates = include_str!("../../src/config/table/kube-apiserver-1.37-gates.txt");
@@ -83,11 +88,13 @@ fn the_recorded_flags_and_gates_are_those_of_the_real_help() {
 }
 
 #[test]
+#[ignore = "stage kubernetes"]
 fn the_api_alone_stands_before_a_real_etcd() {
     suites(1, Program::Etcd, Program::Keelson);
 }
 
 #[test]
+#[ignore = "stage kubernetes"]
 fn twenty_environments_stand_side_by_side() {
     suites(TOGETHER, Program::Keelson, Program::Keelson);
 }

@@ -1,35 +1,25 @@
 //! etcdctl against the server under test and against real etcd: the same commands, the same output.
 //!
-//! `cargo test -p keelson-tests --test etcdctl`. Three clients: the pinned release, 3.4 of the Debian package, and `keelson ctl`,
+//! `cargo test -p keelson-tests --test processes etcdctl::`. Three clients: the pinned release, 3.4 of the Debian package, and `keelson ctl`,
 //! which has to give the transcripts of the pinned one. Compared are exit codes, standard output and error texts, after masking ids, ports and durations (see `tools`).
 
 use std::path::{Path, PathBuf};
 
 use keelson_tests::cluster::{Cluster, Kind, Options, READY_WAIT};
-use keelson_tests::missing::{Feature, lacks};
 use keelson_tests::peers::Program;
 use keelson_tests::tools::{Shell, run};
 
 /// Always two, even if the one under test is etcd itself: the transcripts of both are compared.
-fn servers() -> Vec<Kind> {
-    let kinds = vec![Kind::Etcd, Kind::subject()];
-    if kinds.iter().any(|kind| kind.require().is_none()) {
-        return Vec::new();
-    }
-    kinds
+fn servers() -> [Kind; 2] {
+    [Kind::Etcd, Kind::subject()]
 }
 
 /// Runs a script on fresh clusters of both servers and compares the transcripts.
-async fn compare(
-    client: Program,
-    size: usize,
-    needs: Option<Feature>,
-    script: impl AsyncFn(&mut Shell, &Cluster),
-) {
-    let Some(program) = client.require() else { return };
+async fn compare(client: Program, size: usize, script: impl AsyncFn(&mut Shell, &Cluster)) {
+    let program = client.require();
     let mut runs: Vec<(Kind, PathBuf)> = servers().into_iter().map(|kind| (kind, program.clone())).collect();
-    if client == Program::Etcdctl && !runs.is_empty() {
-        runs.extend(Program::Keelson.require().map(|ctl| (Kind::subject(), ctl)));
+    if client == Program::Etcdctl {
+        runs.push((Kind::subject(), Program::Keelson.require()));
     }
     let mut transcripts = Vec::new();
     for (kind, program) in runs {
@@ -41,16 +31,11 @@ async fn compare(
             .flag("--log-level=error")
             .flag("--bcrypt-cost=4");
         let cluster = Cluster::start(options).await.expect("the servers start");
-        if let Some(feature) = needs
-            && lacks(&cluster, feature).await
-        {
-            return;
-        }
         let mut shell = Shell::new(program, cluster.endpoints());
         script(&mut shell, &cluster).await;
         transcripts.push(shell.transcript());
     }
-    let Some((etcd, others)) = transcripts.split_first() else { return };
+    let (etcd, others) = transcripts.split_first().expect("etcd's transcript");
     for (other, name) in others.iter().zip(["by etcdctl", "by keelson ctl"]) {
         let different = etcd.split("\n\n").zip(other.split("\n\n")).find(|(left, right)| left != right);
         if let Some((left, right)) = different {
@@ -228,12 +213,11 @@ async fn authentication(shell: &mut Shell, _: &Cluster) {
 }
 
 macro_rules! scripts {
-    ($($name:ident: $client:ident, $size:literal, $script:ident $(needs $needs:ident)?;)*) => {
+    ($($name:ident: $client:ident, $size:literal, $script:ident;)*) => {
         $(
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
             async fn $name() {
-                let needs: &[Feature] = &[$(Feature::$needs)?];
-                compare(Program::$client, $size, needs.first().copied(), $script).await;
+                compare(Program::$client, $size, $script).await;
             }
         )*
     };
@@ -257,16 +241,15 @@ scripts! {
     moving_the_leader: Etcdctl, 3, moving;
     recipes_on_one_member: Etcdctl, 1, recipes;
     recipes_on_three_members: Etcdctl, 3, recipes;
-    authentication_on_one_member: Etcdctl, 1, authentication needs Auth;
-    authentication_with_the_old_client: EtcdctlDebian, 3, authentication needs Auth;
+    authentication_on_one_member: Etcdctl, 1, authentication;
+    authentication_with_the_old_client: EtcdctlDebian, 3, authentication;
 }
 
 /// A snapshot taken by etcdctl is what etcdutl says it is: it can be read, and restored into a real etcd.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_saved_snapshot_is_read_by_etcdutl() {
-    let (Some(etcdctl), Some(etcdutl)) = (Program::Etcdctl.require(), Program::Etcdutl.require()) else {
-        return;
-    };
+    let etcdctl = Program::Etcdctl.require();
+    let etcdutl = Program::Etcdutl.require();
     let mut seen = Vec::new();
     for kind in servers() {
         let options = Options::new(kind, 1).quick().flag("--unsafe-no-fsync").flag("--log-level=error");

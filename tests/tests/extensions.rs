@@ -1,7 +1,9 @@
 //! Upstream's example of an extension API server, behind Keelson and behind a real kube-apiserver: clients see no difference.
 //!
-//! `cargo test -p keelson-tests --test extensions`. Its groups, conditions and certificates are tested without programs in
+//! `cargo test -p keelson-tests --test processes extensions::`. Its groups, conditions and certificates are tested without programs in
 //! `controlplane/apiserver/tests/outgoing/extensions.rs`.
+
+mod mirror;
 
 use std::fs::File;
 use std::path::PathBuf;
@@ -82,7 +84,13 @@ struct Extension {
 
 impl Extension {
     /// Starts it with its objects in `store`, and names it to the API server.
-    fn start(program: PathBuf, access: &Access, store: &str, kubectl: &Kubectl) -> Extension {
+    fn start(
+        program: PathBuf,
+        command: &[&str],
+        access: &Access,
+        store: &str,
+        kubectl: &Kubectl,
+    ) -> Extension {
         let folder = tempfile::tempdir().unwrap();
         let authority = Authority::new("wardle");
         let subject = Subject { name: "wardle", hosts: &["api.wardle.svc"], expired: false };
@@ -91,7 +99,7 @@ impl Extension {
         std::fs::write(&config, access.kubeconfig("default")).unwrap();
         let port = free_port();
         let config = config.display();
-        let flags = vec![
+        let flags = [
             format!("--secure-port={port}"),
             "--bind-address=127.0.0.1".to_owned(),
             format!("--tls-cert-file={}", pair.cert.display()),
@@ -101,6 +109,7 @@ impl Extension {
             format!("--authorization-kubeconfig={config}"),
             format!("--etcd-servers={store}"),
         ];
+        let flags: Vec<String> = command.iter().map(|word| (*word).to_owned()).chain(flags).collect();
         let process = spawn(&program, &flags, &folder);
         let extension = Extension { program, flags, folder, process };
         let bundle = BASE64_STANDARD.encode(authority.pem());
@@ -170,7 +179,8 @@ fn let_it_learn(kubectl: &Kubectl, command: &str) {
 type Said = (String, Vec<String>);
 
 /// What kubectl says, command by command, while the extension server runs, is away, and is back.
-fn said(program: PathBuf, kubectl: &Kubectl, access: &Access, store: &str) -> Vec<Said> {
+fn said(access: &Access, store: &str) -> Vec<Said> {
+    let kubectl = &Kubectl::new(&Program::Kubectl.require(), access);
     let second = FLUNDER.replace("first", "second");
     for (name, object) in [
         ("flunder.json", FLUNDER),
@@ -180,7 +190,7 @@ fn said(program: PathBuf, kubectl: &Kubectl, access: &Access, store: &str) -> Ve
     ] {
         std::fs::write(kubectl.folder().join(name), object).unwrap();
     }
-    let mut extension = Extension::start(program, access, store, kubectl);
+    let mut extension = Extension::start(Program::KubeExtension.require(), &[], access, store, kubectl);
     let mask = Mask::new(kubectl.folder(), &access.server);
     let mut all = Vec::new();
     let mut say = |when: &str, command: &str| {
@@ -218,12 +228,8 @@ fn said(program: PathBuf, kubectl: &Kubectl, access: &Access, store: &str) -> Ve
     all
 }
 
-#[test]
-fn an_extension_server_is_to_clients_what_it_is_behind_the_real_one() {
-    let (Some(extension), Some(kubectl)) = (Program::KubeExtension.require(), Program::Kubectl.require())
-    else {
-        return;
-    };
+/// A real kube-apiserver with the certificates for extension servers, which are in the folder.
+fn real_server() -> (RealApiServer, tempfile::TempDir) {
     let folder = tempfile::tempdir().unwrap();
     let proxies = Authority::new("front-proxy-ca");
     let shown = proxies.issue(Subject { name: "front-proxy-client", hosts: &[], expired: false });
@@ -239,18 +245,26 @@ fn an_extension_server_is_to_clients_what_it_is_behind_the_real_one() {
         "--requestheader-group-headers=X-Remote-Group".to_owned(),
         "--requestheader-extra-headers-prefix=X-Remote-Extra-".to_owned(),
     ];
-    let Some(real) = RealApiServer::start(&flags.each_ref().map(String::as_str)) else { return };
-    let upstream =
-        said(extension.clone(), &Kubectl::new(&kubectl, &real.access()), &real.access(), real.etcd_url());
-    let Some(keelson) = ControlPlane::start() else { return };
+    (RealApiServer::start(&flags.each_ref().map(String::as_str)), folder)
+}
+
+#[test]
+#[ignore = "stage kubernetes"]
+fn an_extension_server_is_to_clients_what_it_is_behind_the_real_one() {
+    let (real, _folder) = real_server();
+    let upstream = said(&real.access(), real.etcd_url());
+    let keelson = ControlPlane::start();
     // Its objects are in the store beside Keelson, as an etcd of its own.
-    let ours =
-        said(extension, &Kubectl::new(&kubectl, &keelson.access()), &keelson.access(), &keelson.store());
+    assert_same(&upstream, &said(&keelson.access(), &keelson.store()));
+}
+
+fn assert_same(upstream: &[Said], ours: &[Said]) {
+    assert_eq!(upstream.len(), ours.len());
     let differs = |((command, upstream), (_, ours)): (&Said, &Said)| {
         (upstream != ours).then(|| {
             format!("{command}\n--- upstream\n{}\n--- ours\n{}", upstream.join("\n"), ours.join("\n"))
         })
     };
-    let wrong: Vec<String> = upstream.iter().zip(&ours).filter_map(differs).collect();
+    let wrong: Vec<String> = upstream.iter().zip(ours).filter_map(differs).collect();
     assert!(wrong.is_empty(), "{} of {}:\n{}", wrong.len(), upstream.len(), wrong.join("\n\n"));
 }

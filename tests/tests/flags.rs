@@ -1,6 +1,6 @@
 //! Flags on the real binary: each test fails when the flag is read and then forgotten.
 //!
-//! `cargo test -p keelson-tests --test flags`. What etcd does with the same flag is asked of etcd first. TLS flags are in
+//! `cargo test -p keelson-tests --test processes flags::`. What etcd does with the same flag is asked of etcd first. TLS flags are in
 //! `tls.rs`, those about members in `membership.rs`.
 
 use std::time::Duration;
@@ -73,7 +73,7 @@ fn refused<T: std::fmt::Debug>(answer: Result<T, Status>, code: Code, message: &
 
 #[tokio::test]
 async fn max_txn_ops_and_max_request_bytes() {
-    for kind in Kind::each(&[]) {
+    for kind in Kind::each() {
         let cluster = start(kind, &["--max-txn-ops=2", "--max-request-bytes=10000"]).await;
         let client = client(&cluster);
         let operations = |count: usize| {
@@ -93,7 +93,7 @@ async fn max_txn_ops_and_max_request_bytes() {
 
 #[tokio::test]
 async fn a_value_just_below_max_request_bytes_is_stored_and_survives_a_kill() {
-    for kind in Kind::each(&[]) {
+    for kind in Kind::each() {
         for (flags, bytes) in [(&[][..], 1_572_000), (&["--max-request-bytes=5000000"][..], 4_999_000)] {
             let mut cluster = start_synced(kind, flags).await;
             put(&client(&cluster), "a", vec![b'x'; bytes]).await.expect("a value below the limit");
@@ -109,7 +109,7 @@ async fn a_value_just_below_max_request_bytes_is_stored_and_survives_a_kill() {
 
 #[tokio::test]
 async fn quota_backend_bytes_raises_the_alarm_and_stops_writes() {
-    for kind in Kind::each(&[]) {
+    for kind in Kind::each() {
         let cluster = start(kind, &["--quota-backend-bytes=1000000"]).await;
         let client = client(&cluster);
         let status = client.status().await.unwrap();
@@ -144,7 +144,7 @@ async fn quota_backend_bytes_raises_the_alarm_and_stops_writes() {
 
 #[tokio::test]
 async fn auto_compaction_periodic_keeps_so_much_history() {
-    for kind in Kind::each(&[]) {
+    for kind in Kind::each() {
         let cluster =
             start(kind, &["--auto-compaction-mode=periodic", "--auto-compaction-retention=1s"]).await;
         let client = client(&cluster);
@@ -174,7 +174,7 @@ async fn auto_compaction_periodic_keeps_so_much_history() {
 #[tokio::test]
 async fn auto_compaction_periodic_takes_nothing_younger() {
     const RETENTION: Duration = Duration::from_secs(1);
-    for kind in Kind::each(&[]) {
+    for kind in Kind::each() {
         let cluster = start(kind, &["--auto-compaction-retention=1s"]).await;
         let client = client(&cluster);
         // When each revision was asked for, which is before it was written.
@@ -197,7 +197,7 @@ async fn auto_compaction_periodic_takes_nothing_younger() {
 
 #[tokio::test]
 async fn host_whitelist_and_cors() {
-    for kind in Kind::each(&[]) {
+    for kind in Kind::each() {
         let flags = ["--host-whitelist=good.example.com", "--cors=http://page.example.com:8080"];
         let cluster = start(kind, &flags).await;
         let address = cluster.member(0).client_address();
@@ -220,7 +220,7 @@ async fn host_whitelist_and_cors() {
 
 #[tokio::test]
 async fn listen_metrics_urls_serves_metrics_and_health_and_nothing_else() {
-    for kind in Kind::each(&[]) {
+    for kind in Kind::each() {
         let address = format!("127.0.0.1:{}", free_port());
         let cluster =
             start(kind, &[&format!("--listen-metrics-urls=http://{address}"), "--metrics=extensive"]).await;
@@ -237,7 +237,7 @@ async fn listen_metrics_urls_serves_metrics_and_health_and_nothing_else() {
 
 #[tokio::test]
 async fn metrics_are_basic_by_default_and_count_the_bytes_of_clients() {
-    for kind in Kind::each(&[]) {
+    for kind in Kind::each() {
         let cluster = start(kind, &[]).await;
         put(&client(&cluster), "a", vec![b'x'; 100_000]).await.unwrap();
         let read = pb::RangeRequest { key: "a".into(), ..Default::default() };
@@ -255,7 +255,7 @@ async fn metrics_are_basic_by_default_and_count_the_bytes_of_clients() {
 
 #[tokio::test]
 async fn listen_client_http_urls_takes_http_from_the_client_port() {
-    for kind in Kind::each(&[]) {
+    for kind in Kind::each() {
         let address = format!("127.0.0.1:{}", free_port());
         let cluster = start(kind, &[&format!("--listen-client-http-urls=http://{address}")]).await;
         put(&client(&cluster), "a", "1").await.expect("gRPC stays");
@@ -289,7 +289,7 @@ fn frames(mut bytes: &[u8]) -> Vec<(u8, u8, &[u8])> {
 
 #[tokio::test]
 async fn max_concurrent_streams_is_announced() {
-    for kind in Kind::each(&[]) {
+    for kind in Kind::each() {
         let cluster = start(kind, &["--max-concurrent-streams=7"]).await;
         let address = cluster.member(0).client_address();
         // The server's settings are its first frame.
@@ -305,7 +305,7 @@ async fn max_concurrent_streams_is_announced() {
 
 #[tokio::test]
 async fn grpc_keepalive_min_time_ends_connections_that_ping_too_often() {
-    for kind in Kind::each(&[]) {
+    for kind in Kind::each() {
         const PINGS: usize = 6;
         let ping = [&[0, 0, 8, PING, 0, 0, 0, 0, 0][..], &[0; 8]].concat();
         let hello = [HELLO, &ping.repeat(PINGS)].concat();
@@ -330,7 +330,7 @@ async fn grpc_keepalive_min_time_ends_connections_that_ping_too_often() {
 /// A server that pings gets its answers or ends the connection; this client never answers.
 #[tokio::test]
 async fn grpc_keepalive_interval_and_timeout_end_dead_connections() {
-    for kind in Kind::each(&[]) {
+    for kind in Kind::each() {
         let cluster = start(kind, &["--grpc-keepalive-interval=1s", "--grpc-keepalive-timeout=1s"]).await;
         let address = cluster.member(0).client_address();
         let answer = raw(&address, HELLO).await.expect("the server ends the connection");
@@ -343,7 +343,7 @@ async fn grpc_keepalive_interval_and_timeout_end_dead_connections() {
 
 #[tokio::test]
 async fn wal_dir_takes_the_log_elsewhere() {
-    for kind in Kind::each(&[]) {
+    for kind in Kind::each() {
         let folder = tempfile::TempDir::new().unwrap();
         let wal = folder.path().join("log");
         let flag = format!("--wal-dir={}", wal.display());
@@ -361,7 +361,7 @@ async fn wal_dir_takes_the_log_elsewhere() {
 
 #[tokio::test]
 async fn a_wal_dir_without_the_log_of_the_data_is_refused() {
-    let Some(kind) = Kind::keelson_only(&[]) else { return };
+    let kind = Kind::Keelson;
     let mut cluster = start(kind, &[]).await;
     put(&client(&cluster), "a", "1").await.unwrap();
     let (own, empty) = (cluster.member(0).data().join("wal"), cluster.folder().join("unmounted"));
@@ -382,7 +382,7 @@ async fn a_wal_dir_without_the_log_of_the_data_is_refused() {
 
 #[tokio::test]
 async fn socket_reuse_port_lets_two_listen() {
-    for kind in Kind::each(&[]) {
+    for kind in Kind::each() {
         for (flags, together) in [(&["--socket-reuse-port"][..], true), (&[], false)] {
             let first = start(kind, flags).await;
             let mut options = Options::new(kind, 1).quick();
@@ -404,7 +404,7 @@ async fn socket_reuse_port_lets_two_listen() {
 
 #[tokio::test]
 async fn log_level_format_and_outputs() {
-    for kind in Kind::each(&[]) {
+    for kind in Kind::each() {
         let folder = tempfile::TempDir::new().unwrap();
         let file = folder.path().join("server.log");
         let outputs = format!("--log-outputs={}", file.display());
@@ -427,7 +427,7 @@ async fn log_level_format_and_outputs() {
 
 #[tokio::test]
 async fn warning_unary_request_duration_logs_slow_requests() {
-    for kind in Kind::each(&[]) {
+    for kind in Kind::each() {
         let cluster = start(kind, &["--warning-unary-request-duration=1ns"]).await;
         put(&client(&cluster), "a", "1").await.unwrap();
         let line = warning(&cluster, "request stats", "/etcdserverpb.KV/Put").await;
@@ -477,7 +477,7 @@ async fn warning(cluster: &Cluster, message: &str, detail: &str) -> serde_json::
 
 #[tokio::test]
 async fn warning_apply_duration_logs_slow_applies() {
-    for kind in Kind::each(&[]) {
+    for kind in Kind::each() {
         let cluster = start(kind, &["--warning-apply-duration=1ns"]).await;
         put(&client(&cluster), "a", "1").await.unwrap();
         let line = warning(&cluster, "apply request took too long", "took").await;
@@ -494,7 +494,7 @@ async fn warning_apply_duration_logs_slow_applies() {
 
 #[tokio::test]
 async fn max_learners() {
-    for kind in Kind::each(&[]) {
+    for kind in Kind::each() {
         let cluster = start(kind, &["--max-learners=2"]).await;
         let add = async |port: u16| {
             let peer_ur_ls = vec![format!("http://127.0.0.1:{port}")];
@@ -509,7 +509,7 @@ async fn max_learners() {
 
 #[tokio::test]
 async fn feature_gates_are_shown() {
-    for kind in Kind::each(&[]) {
+    for kind in Kind::each() {
         let cluster = start(
             kind,
             &["--feature-gates=InitialCorruptCheck=true,CompactHashCheck=false,FastLeaseKeepAlive=false"],
@@ -527,7 +527,7 @@ async fn feature_gates_are_shown() {
 
 #[tokio::test]
 async fn flags_without_effect_say_so() {
-    let Some(kind) = Kind::keelson_only(&[]) else { return };
+    let kind = Kind::Keelson;
     let flags = ["--max-wals=7", "--pre-vote=false", "--feature-gates=PriorityRequest=true"];
     let cluster = start(kind, &flags).await;
     for text in ["--max-wals has no effect", "--pre-vote has no effect", "PriorityRequest=true has no effect"]
@@ -539,7 +539,7 @@ async fn flags_without_effect_say_so() {
 /// Both servers leave it to the operator which one counts.
 #[tokio::test]
 async fn a_list_of_members_and_a_way_to_find_them_exclude_each_other() {
-    for kind in Kind::each(&[]) {
+    for kind in Kind::each() {
         for flags in [
             &["--discovery-srv=example.invalid"][..],
             &["--discovery-token=t", "--discovery-endpoints=http://127.0.0.1:9"],
@@ -559,7 +559,7 @@ async fn a_list_of_members_and_a_way_to_find_them_exclude_each_other() {
 /// A sync that does nothing takes microseconds. (etcd times more than the sync with this metric.)
 #[tokio::test]
 async fn unsafe_no_fsync_leaves_the_syncs_of_the_log_out() {
-    let Some(kind) = Kind::keelson_only(&[]) else { return };
+    let kind = Kind::Keelson;
     // The quickest of many rounds: whatever else the machine does can only make a round longer.
     let seconds = async |flags: &[&str]| {
         let cluster = start_synced(kind, flags).await;
@@ -591,14 +591,10 @@ async fn syncs(cluster: &Cluster) -> (f64, f64) {
     (value("sum"), value("count"))
 }
 
-/// `KEELSON_TEST_SMALL_DISK` names a folder on a disk of its own of some 300 MB, such as a tmpfs.
 #[tokio::test]
 async fn a_nearly_full_disk_stops_writes_before_it_is_full() {
-    let (Some(kind), Some(disk)) = (Kind::keelson_only(&[]), std::env::var_os("KEELSON_TEST_SMALL_DISK"))
-    else {
-        println!("SKIPPED: KEELSON_TEST_SMALL_DISK is not set");
-        return;
-    };
+    let Some(disk) = keelson_tests::rerun::on_small_disk(400) else { return };
+    let kind = Kind::Keelson;
     let folder = tempfile::TempDir::new_in(disk).unwrap();
     let data = format!("--data-dir={}", folder.path().join("data").display());
     let cluster = start_synced(kind, &[&data]).await;

@@ -2,7 +2,6 @@
 //!
 //! Objects are the recorded ones of `tests/fixtures/kubernetes/objects.json`: what one server writes the other reads.
 
-#[path = "kubernetes/external_store.rs"]
 mod external_store;
 
 use std::io::Write;
@@ -68,7 +67,7 @@ struct Client {
 
 impl Client {
     fn run(&self, arguments: &[&str], input: &str) -> Result<String, String> {
-        let kubectl = Program::Kubectl.require().expect("kubectl was looked for before");
+        let kubectl = Program::Kubectl.require();
         let mut process = Command::new(kubectl)
             .args(&self.arguments)
             .args(arguments)
@@ -153,11 +152,9 @@ fn objects() -> Vec<(String, String, Value)> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "stage kubernetes"]
 async fn what_one_server_writes_the_other_reads_and_watches() {
-    if Program::Kubectl.require().is_none() {
-        return;
-    }
-    let Some(real) = RealApiServer::start(&[]) else { return };
+    let real = RealApiServer::start(&[]);
     let address = ours(real.etcd_url(), None).await;
     let compared = tokio::task::spawn_blocking(move || {
         let kubeconfig = real.file("admin.kubeconfig").display().to_string();
@@ -173,10 +170,8 @@ async fn what_one_server_writes_the_other_reads_and_watches() {
 
 /// Both have the same keys: what lies sealed in the store is opened by either, whichever provider sealed it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "stage kubernetes"]
 async fn what_one_server_seals_the_other_opens() {
-    if Program::Kubectl.require().is_none() {
-        return;
-    }
     let secret = "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=";
     let keys = json!({"keys": [{"name": "one", "secret": secret}]});
     let entry =
@@ -191,7 +186,7 @@ async fn what_one_server_seals_the_other_opens() {
     let file = folder.path().join("encryption.json");
     std::fs::write(&file, configuration.to_string()).unwrap();
     let flag = format!("--encryption-provider-config={}", file.display());
-    let Some(real) = RealApiServer::start(&[&flag]) else { return };
+    let real = RealApiServer::start(&[&flag]);
     let address = ours(real.etcd_url(), Some(&configuration.to_string())).await;
     let store = Remote::new(&[real.etcd_url().to_owned()]).unwrap();
     let compared = tokio::task::spawn_blocking(move || {

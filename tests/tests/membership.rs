@@ -1,6 +1,6 @@
 //! Changes of the membership on real processes, by etcdctl of the pinned release.
 //!
-//! `cargo test -p keelson-tests --test membership`. Every test runs on real etcd first, except where Keelson promises more.
+//! `cargo test -p keelson-tests --test processes membership::`. Every test runs on real etcd first, except where Keelson promises more.
 
 use std::process::Command;
 use std::time::Duration;
@@ -12,8 +12,6 @@ use keelson_tests::http::{get, sum};
 use keelson_tests::peers::Program;
 use keelson_tests::tools::Shell;
 use serde_json::Value;
-
-const NEEDED: &[Program] = &[Program::Etcdctl];
 
 /// Servers without syncs, which cost leaders their place on a busy disk and are needed by none that is only killed.
 fn options(kind: Kind, size: usize) -> Options {
@@ -28,7 +26,7 @@ async fn start(kind: Kind, size: usize) -> Cluster {
 /// etcdctl on some members.
 fn shell(cluster: &Cluster, members: &[usize]) -> Shell {
     let endpoints: Vec<String> = members.iter().map(|index| cluster.member(*index).client_url()).collect();
-    Shell::new(Program::Etcdctl.require().expect("checked by `Kind::each`"), endpoints.join(","))
+    Shell::new(Program::Etcdctl.require(), endpoints.join(","))
 }
 
 /// Runs a command that has to succeed.
@@ -130,7 +128,7 @@ async fn kill_noticed(cluster: &mut Cluster, killed: usize, others: &[usize]) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_learner_follows_and_is_promoted_when_it_has_caught_up() {
-    for kind in Kind::each(NEEDED) {
+    for kind in Kind::each() {
         let mut cluster = start(kind, 3).await;
         let three = shell(&cluster, &[0, 1, 2]);
         for number in 0..20 {
@@ -169,7 +167,7 @@ async fn a_learner_follows_and_is_promoted_when_it_has_caught_up() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_member_ends_and_does_not_come_back() {
-    for kind in Kind::each(NEEDED) {
+    for kind in Kind::each() {
         let mut cluster = start(kind, 3).await;
         let leader = cluster.leader(READY_WAIT).await.expect("a leader");
         let (removed, other) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -191,7 +189,7 @@ async fn a_removed_member_ends_and_does_not_come_back() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_leader_can_be_removed() {
-    for kind in Kind::each(NEEDED) {
+    for kind in Kind::each() {
         let mut cluster = start(kind, 3).await;
         let leader = cluster.leader(READY_WAIT).await.expect("a leader");
         let others: Vec<usize> = (0..3).filter(|index| *index != leader).collect();
@@ -208,7 +206,7 @@ async fn the_leader_can_be_removed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dead_member_is_replaced_by_a_new_one() {
-    for kind in Kind::each(NEEDED) {
+    for kind in Kind::each() {
         let mut cluster = start(kind, 3).await;
         let leader = cluster.leader(READY_WAIT).await.expect("a leader");
         let dead = (leader + 1) % 3;
@@ -235,7 +233,7 @@ async fn a_dead_member_is_replaced_by_a_new_one() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_moves_to_another_address() {
-    for kind in Kind::each(NEEDED) {
+    for kind in Kind::each() {
         let mut cluster = start(kind, 3).await;
         let leader = cluster.leader(READY_WAIT).await.expect("a leader");
         let moved = (leader + 1) % 3;
@@ -258,7 +256,7 @@ async fn a_member_moves_to_another_address() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_stops_hands_over_first() {
-    for kind in Kind::each(NEEDED) {
+    for kind in Kind::each() {
         // An election would come three seconds after the end; a handover is over before it.
         let options = Options { heartbeat_ms: 500, election_ms: 3000, ..Options::new(kind, 3) };
         let mut cluster = Cluster::start(options).await.expect("the servers start");
@@ -291,7 +289,7 @@ async fn a_leader_that_stops_hands_over_first() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removal_that_would_cost_the_quorum_is_refused() {
-    for kind in Kind::each(NEEDED) {
+    for kind in Kind::each() {
         let mut cluster = start(kind, 3).await;
         let leader = cluster.leader(READY_WAIT).await.expect("a leader");
         let (dead, other) = ((leader + 1) % 3, (leader + 2) % 3);
@@ -306,7 +304,7 @@ async fn a_removal_that_would_cost_the_quorum_is_refused() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn adding_while_one_is_down_is_refused_unless_the_check_is_off() {
-    for kind in Kind::each(NEEDED) {
+    for kind in Kind::each() {
         for strict in [true, false] {
             let flag = format!("--strict-reconfig-check={strict}");
             let mut cluster = Cluster::start(options(kind, 3).flag(flag)).await.expect("the servers start");
@@ -326,7 +324,7 @@ async fn adding_while_one_is_down_is_refused_unless_the_check_is_off() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_are_not_added_within_five_seconds_of_the_start() {
-    for kind in Kind::each(NEEDED) {
+    for kind in Kind::each() {
         // A lower bound only: a slow machine makes it later.
         let earliest = Deadline::after(Duration::from_secs(5));
         let cluster = start(kind, 3).await;
@@ -339,7 +337,7 @@ async fn members_are_not_added_within_five_seconds_of_the_start() {
 /// etcd ends such a member by a panic, and lets it in again under the next leader.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_put_back_from_an_older_copy_is_named_and_stays_stopped() {
-    let Some(kind) = Kind::keelson_only(NEEDED) else { return };
+    let kind = Kind::Keelson;
     // Only the leader that got the acknowledgement knows of it, so it has to stay.
     let mut cluster = Cluster::start(options(kind, 3).steady()).await.expect("the servers start");
     let leader = cluster.leader(READY_WAIT).await.expect("a leader");
@@ -376,7 +374,7 @@ async fn a_member_put_back_from_an_older_copy_is_named_and_stays_stopped() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_of_another_cluster_is_not_listened_to() {
-    for kind in Kind::each(NEEDED) {
+    for kind in Kind::each() {
         let mut cluster = start(kind, 3).await;
         let leader = cluster.leader(READY_WAIT).await.expect("a leader");
         let lost = (leader + 1) % 3;
@@ -402,7 +400,7 @@ async fn a_member_of_another_cluster_is_not_listened_to() {
 /// etcd starts such a member, with an empty log and its old vote forgotten (it relies on the operator).
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_lost_its_data_is_told_to_be_replaced() {
-    let Some(kind) = Kind::keelson_only(NEEDED) else { return };
+    let kind = Kind::Keelson;
     let mut cluster = start(kind, 3).await;
     let leader = cluster.leader(READY_WAIT).await.expect("a leader");
     let lost = (leader + 1) % 3;
@@ -419,7 +417,7 @@ async fn a_member_that_lost_its_data_is_told_to_be_replaced() {
 /// etcd begins such a member, and two of them beside a cluster of one are a second cluster.
 #[tokio::test(flavor = "multi_thread")]
 async fn members_that_a_running_cluster_does_not_know_found_no_other() {
-    let Some(kind) = Kind::keelson_only(NEEDED) else { return };
+    let kind = Kind::Keelson;
     let mut cluster = start(kind, 1).await;
     done(&shell(&cluster, &[0]), &["put", "a", "1"]);
     let index = cluster.prepare_joining().expect("one more");
@@ -433,7 +431,7 @@ async fn members_that_a_running_cluster_does_not_know_found_no_other() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn joining_needs_to_be_announced() {
-    for kind in Kind::each(NEEDED) {
+    for kind in Kind::each() {
         let mut cluster = start(kind, 1).await;
         let index = cluster.prepare_joining().expect("one more");
         cluster.member_mut(index).start().expect("a start");

@@ -23,7 +23,7 @@ fn path(path: &Path) -> String {
 }
 
 fn keelson(arguments: &[String]) -> Output {
-    let program = Program::Keelson.find().expect("the tests ask for it first");
+    let program = Program::Keelson.require();
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
     run(&program, &arguments, "", COMMAND_WAIT)
 }
@@ -56,7 +56,7 @@ fn command(words: &[&str], source: &str, place: Vec<String>) -> Vec<String> {
 }
 
 fn save(cluster: &Cluster, name: &str) -> String {
-    let etcdctl = Program::Etcdctl.find().expect("the tests ask for it first");
+    let etcdctl = Program::Etcdctl.require();
     let file = path(&cluster.folder().join(name));
     let shell = Shell::new(etcdctl, cluster.member(0).client_url());
     let (code, out, err) = shell.quiet(&["snapshot", "save", &file], "");
@@ -95,8 +95,7 @@ async fn clear_alarm(client: &Client) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_etcds_snapshot_becomes_a_member_that_answers_as_it_did() {
-    let programs = (Program::Etcdctl.require(), Program::Etcdutl.require(), Program::Etcd.require());
-    let ((Some(_), Some(etcdutl), Some(_)), Some(_)) = (programs, Kind::Keelson.require()) else { return };
+    let etcdutl = Program::Etcdutl.require();
     let source = Cluster::start(quick(Kind::Etcd, 1)).await.expect("etcd starts");
     let client = Client::for_streams(&source.member(0).client_url());
     let mark = write(&client).await;
@@ -174,7 +173,7 @@ async fn leases_go_on(source: &Cluster) {
 }
 
 fn save_as_root(cluster: &Cluster) -> String {
-    let etcdctl = Program::Etcdctl.find().expect("the tests ask for it first");
+    let etcdctl = Program::Etcdctl.require();
     let file = path(&cluster.folder().join("etcd.db"));
     let shell = Shell::new(etcdctl, cluster.member(0).client_url());
     let (code, out, err) = shell.quiet(&["--user=root:secret", "snapshot", "save", &file], "");
@@ -184,7 +183,6 @@ fn save_as_root(cluster: &Cluster) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_folder_of_a_killed_etcd_is_taken_over_to_its_last_write() {
-    let (Some(_), Some(_)) = (Program::Etcd.require(), Kind::Keelson.require()) else { return };
     // What is not forced into the database stays in the log alone.
     let lazy = quick(Kind::Etcd, 1).flag("--backend-batch-interval=1h").flag("--backend-batch-limit=1000000");
     let mut source = Cluster::start(lazy).await.expect("etcd starts");
@@ -220,7 +218,6 @@ const OLDER: [&str; 3] = ["3.4.23", "3.5.35", "3.6.16"];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn snapshots_and_folders_of_older_releases_are_taken() {
-    let Some(_) = Kind::Keelson.require() else { return };
     for release in OLDER {
         let files = tempfile::tempdir().unwrap();
         let archive = path(&tests_folder().join(format!("fixtures/etcd-{release}.tar.gz")));
@@ -265,7 +262,6 @@ fn assert_same(release: &str, source: &str, expected: &str, found: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_members_restored_from_one_file_form_a_cluster_with_a_future() {
-    let (Some(_), Some(_)) = (Program::Etcdctl.require(), Kind::Keelson.require()) else { return };
     let source = Cluster::start(quick(Kind::Keelson, 1)).await.expect("the store starts");
     let client = Client::for_streams(&source.member(0).client_url());
     let mark = write(&client).await;
@@ -324,7 +320,6 @@ async fn three_members_restored_from_one_file_form_a_cluster_with_a_future() {
 
 #[test]
 fn files_that_cannot_be_taken_are_refused_with_a_remedy() {
-    let Some(_) = Kind::Keelson.require() else { return };
     let folder = tempfile::tempdir().unwrap();
     let file = |name: &str, bytes: &[u8]| {
         let file = folder.path().join(name);

@@ -1,7 +1,7 @@
 //! What watches an etcd watches Keelson: the alerts and the dashboard that etcd ships find their series on three members,
 //! with Prometheus' own engine.
 //!
-//! `cargo test -p keelson-tests --test monitoring`. Rules and queries are in `mixin/`, with their source; real etcd is asked
+//! `cargo test -p keelson-tests --test processes monitoring::`. Rules and queries are in `mixin/`, with their source; real etcd is asked
 //! first.
 
 use std::path::Path;
@@ -73,9 +73,10 @@ async fn judge(cluster: &Cluster, program: &Path) -> Vec<Judged> {
 }
 
 #[tokio::test]
+#[ignore = "stage tools"]
 async fn the_alerts_and_the_dashboard_of_etcd_find_their_series() {
-    let Some(program) = Program::Promql.require() else { return };
-    for kind in Kind::each(&[Program::Promql]) {
+    let program = Program::Promql.require();
+    for kind in Kind::each() {
         let cluster = three(kind).await;
         // Some rules are about durations, and right to fire when the machine is slow for a moment: other scrapes tell more.
         let judged = clock::until(READY_WAIT, || async {
@@ -103,8 +104,9 @@ async fn the_alerts_and_the_dashboard_of_etcd_find_their_series() {
 
 /// The tool that operators run: it takes the rules, and they fire on the series of a sick cluster and on no others.
 #[test]
+#[ignore = "stage tools"]
 fn prometheus_own_tool_takes_the_rules_and_they_fire() {
-    let Some(program) = Program::Promtool.require() else { return };
+    let program = Program::Promtool.require();
     let mixin = tests_folder().join("tests/mixin");
     for (command, file) in [("check", "rules.yaml"), ("test", "rules_test.yaml")] {
         let file = mixin.join(file);
@@ -122,7 +124,7 @@ fn prometheus_own_tool_takes_the_rules_and_they_fire() {
 /// What the mixin looks at is measured, not only there.
 #[tokio::test]
 async fn the_series_of_disk_and_members_move() {
-    for kind in Kind::each(&[]) {
+    for kind in Kind::each() {
         let mut cluster = three(kind).await;
         let ids: Vec<String> = {
             let mut ids = Vec::new();

@@ -13,7 +13,7 @@ use keelson_tests::peers::Program;
 use keelson_tests::tools::{COMMAND_WAIT, Shell, copy_folder, run};
 
 fn recover(folder: &Path, more: &[&str]) -> (Option<i32>, String) {
-    let program = Program::Keelson.find().expect("the tests ask for it first");
+    let program = Program::Keelson.require();
     let folder = format!("--data-dir={}", folder.display());
     let arguments = [&["recover", &folder], more].concat();
     let Output { status, stdout, stderr } = run(&program, &arguments, "", COMMAND_WAIT);
@@ -49,7 +49,6 @@ async fn member_names(client: &Client) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_member_comes_back_alone_with_all_it_had() {
-    let Some(_) = Kind::Keelson.require() else { return };
     let options = Options::new(Kind::Keelson, 3).quick().flag("--log-level=error");
     let mut cluster = Cluster::start(options).await.expect("three members start");
     let url = cluster.member(0).client_url();
@@ -153,7 +152,7 @@ async fn one_member_comes_back_alone_with_all_it_had() {
 }
 
 fn replace(arguments: &[&str], url: &str) -> (Option<i32>, String) {
-    let program = Program::Keelson.find().expect("the tests ask for it first");
+    let program = Program::Keelson.require();
     let endpoints = format!("--endpoints={url}");
     let arguments = [&["member", "replace"], arguments, &[&endpoints]].concat();
     let Output { status, stdout, stderr } = run(&program, &arguments, "", COMMAND_WAIT);
@@ -162,7 +161,6 @@ fn replace(arguments: &[&str], url: &str) -> (Option<i32>, String) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 3)]
 async fn a_dead_member_is_replaced_by_one_command_and_a_quorum_is_never_risked() {
-    let Some(_) = Kind::Keelson.require() else { return };
     let options = Options::new(Kind::Keelson, 3).quick().flag("--log-level=error");
     let mut cluster = Cluster::start(options).await.expect("three members start");
     let url = cluster.member(0).client_url();
@@ -258,7 +256,7 @@ async fn a_dead_member_is_replaced_by_one_command_and_a_quorum_is_never_risked()
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 3)]
 async fn a_member_is_replaced_over_tls_by_a_user_who_may() {
-    let (Some(_), Some(etcdctl)) = (Kind::Keelson.require(), Program::Etcdctl.require()) else { return };
+    let etcdctl = Program::Etcdctl.require();
     let files = tempfile::tempdir().unwrap();
     let authority = Authority::new("tests");
     let ca = write(files.path(), "ca.pem", &authority.pem());

@@ -1,6 +1,6 @@
 //! Several API servers on one quorum are one: what is written through any is there for all at once, and what is taken away is gone.
 //!
-//! `cargo test -p keelson-tests --test servers`. The questions are asked by client-go (`tests/clients/kubernetes/go/several.go`).
+//! `cargo test -p keelson-tests --test processes servers::`. The questions are asked by client-go (`tests/clients/kubernetes/go/several.go`).
 
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
@@ -14,6 +14,7 @@ use keelson_tests::control_plane::{Access, ControlPlane, Quorum};
 use keelson_tests::http::{Answer, parse};
 use keelson_tests::kubernetes::RealApiServer;
 use keelson_tests::peers::Program;
+use keelson_tests::recording::Recording;
 use serde_json::{Value, json};
 
 /// What a real server says of versions and ours does not, and why. One that agrees must not be listed.
@@ -42,8 +43,8 @@ fn kubeconfigs(folder: &Path, servers: &[Access]) -> Vec<PathBuf> {
 
 #[test]
 fn what_one_server_did_holds_on_all() {
-    let Some(client) = Program::KubeGoClient.require() else { return };
-    let Some(quorum) = Quorum::start(3, PATIENT) else { return };
+    let client = Program::KubeGoClient.require();
+    let quorum = Quorum::start(3, PATIENT);
     let folder = tempfile::tempdir().unwrap();
     let output = Command::new(client)
         .arg("agree")
@@ -100,7 +101,7 @@ impl Drop for Questions {
 fn outcomes(client: &Path, servers: &[Access], stores: &str) -> [Value; 2] {
     let (mut questions, _folder) = Questions::of(client, servers);
     let before = questions.ask();
-    let etcdctl = Program::Etcdctl.require().expect("the real etcdctl");
+    let etcdctl = Program::Etcdctl.require();
     let newest = before["newest"].to_string();
     for command in [&["compact", &newest][..], &["endpoint", "health"]] {
         let deadline = Deadline::after(READY_WAIT);
@@ -123,20 +124,29 @@ fn outcomes(client: &Path, servers: &[Access], stores: &str) -> [Value; 2] {
     [before["said"].clone(), after["said"].clone()]
 }
 
+const VERSIONS: Recording = Recording("versions");
+
 #[test]
+#[ignore = "stage kubernetes"]
 fn versions_mean_on_one_and_on_three_servers_what_they_mean_upstream() {
-    let Some(client) = Program::KubeGoClient.require() else { return };
-    let Some(real) = RealApiServer::start(&[]) else { return };
-    let Some(one) = ControlPlane::start() else { return };
-    let Some(three) = Quorum::start(3, PATIENT) else { return };
-    let asked = [
-        (vec![real.access()], real.etcd_url().to_owned()),
-        (vec![one.access()], one.store()),
-        (three.access(), three.stores()),
-    ];
+    let real = RealApiServer::start(&[]);
+    let upstream = outcomes(&Program::KubeGoClient.require(), &[real.access()], real.etcd_url());
+    VERSIONS.offer(&upstream);
+    assert_versions(&upstream);
+}
+
+#[test]
+fn versions_mean_on_one_and_on_three_servers_what_was_recorded() {
+    assert_versions(&VERSIONS.read());
+}
+
+fn assert_versions(upstream: &[Value; 2]) {
+    let client = Program::KubeGoClient.require();
+    let (one, three) = (ControlPlane::start(), Quorum::start(3, PATIENT));
+    let asked = [(vec![one.access()], one.store()), (three.access(), three.stores())];
     let client = client.as_path();
     // Most of the time is that of watches which wait for their end: all at once.
-    let [upstream, by_one, by_three] = thread::scope(|scope| {
+    let [by_one, by_three] = thread::scope(|scope| {
         let asking =
             asked.each_ref().map(|(servers, stores)| scope.spawn(move || outcomes(client, servers, stores)));
         asking.map(|answers| answers.join().expect("answers"))
@@ -161,7 +171,7 @@ fn versions_mean_on_one_and_on_three_servers_what_they_mean_upstream() {
 fn ask(access: &Access, method: &str, path: &str, body: &str) -> (Answer, Duration) {
     let address = access.server.trim_start_matches("https://");
     let file = |path: &Path| path.display().to_string();
-    let mut client = Command::new(Program::Openssl.require().expect("it was there a moment ago"))
+    let mut client = Command::new(Program::Openssl.require())
         .args(["s_client", "-quiet", "-connect", address, "-CAfile", &file(&access.authority)])
         .args(["-cert", &file(&access.certificate), "-key", &file(&access.key)])
         .stdin(Stdio::piped())
@@ -201,7 +211,7 @@ fn until(
 /// is told that it is not ready; the process itself is well, and a new one would know no more.
 #[test]
 fn without_a_quorum_writes_are_refused_at_once_and_old_reads_go_on() {
-    let (Some(_), Some(mut quorum)) = (Program::Openssl.require(), Quorum::start(3, 1000)) else { return };
+    let mut quorum = Quorum::start(3, 1000);
     let server = quorum.access().swap_remove(0);
     let configmaps = "/api/v1/namespaces/default/configmaps";
     let object = |name: &str| format!(r#"{{"metadata":{{"name":"{name}"}}}}"#);

@@ -20,10 +20,7 @@ fn utl(program: &Path, arguments: &[&str]) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_real_etcd_on_a_restored_snapshot_answers_as_we_do() {
-    let programs = (Program::Etcdctl.require(), Program::Etcdutl.require(), Program::Etcd.require());
-    let ((Some(etcdctl), Some(etcdutl), Some(_)), Some(_)) = (programs, Kind::subject().require()) else {
-        return;
-    };
+    let (etcdctl, etcdutl) = (Program::Etcdctl.require(), Program::Etcdutl.require());
     // No syncs, since nothing loses power here: on a busy disk they cost answers.
     let quick = |kind| Options::new(kind, 1).quick().flag("--unsafe-no-fsync").flag("--log-level=error");
     let source = Cluster::start(quick(Kind::subject())).await.expect("the server starts");

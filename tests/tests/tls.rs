@@ -1,6 +1,6 @@
 //! TLS between real processes: who is served, who is refused, what a rotation of files does, and each flag about it.
 //!
-//! `cargo test -p keelson-tests --test tls`. The clients are etcdctl of the pinned release and `openssl s_client`. What etcd
+//! `cargo test -p keelson-tests --test processes tls::`. The clients are etcdctl of the pinned release and `openssl s_client`. What etcd
 //! promises, too, is asked of etcd first.
 
 use std::path::{Path, PathBuf};
@@ -74,7 +74,7 @@ impl Client {
     }
 
     fn with(endpoints: String, tls: Vec<String>) -> Self {
-        let program = Program::Etcdctl.require().expect("checked by `Kind::each`");
+        let program = Program::Etcdctl.require();
         Client { shell: Shell::new(program, endpoints), tls }
     }
 
@@ -113,8 +113,6 @@ impl Client {
     }
 }
 
-const NEEDED: &[Program] = &[Program::Etcdctl, Program::Openssl];
-
 /// Servers without syncs, which cost answers on a busy disk and are needed by none that is only killed.
 fn options(kind: Kind, size: usize, flags: &[String]) -> Options {
     let options = Options::new(kind, size).quick().secure().flag("--unsafe-no-fsync");
@@ -133,7 +131,7 @@ fn await_log(cluster: &Cluster, index: usize, text: &str) {
 
 /// What `openssl s_client` says about a connection; it ends at once because its input is empty.
 fn handshake(address: &str, files: &Files, pair: &Pair, extra: &[&str]) -> Result<String, String> {
-    let program = Program::Openssl.require().expect("checked by `Kind::each`");
+    let program = Program::Openssl.require();
     let (ca, cert, key) = (files.ca(), &pair.cert, &pair.key);
     let path = |path: &Path| path.to_str().expect("UTF-8").to_owned();
     let (ca, cert, key) = (path(&ca), path(cert), path(key));
@@ -150,10 +148,10 @@ fn handshake(address: &str, files: &Files, pair: &Pair, extra: &[&str]) -> Resul
 /// with `x509 -req`, which is of version 1 before openssl 3.2.
 #[test]
 fn certificates_with_the_defaults_of_openssl_are_accepted() {
-    for kind in Kind::each(NEEDED) {
+    for kind in Kind::each() {
         let folder = TempDir::new().expect("a folder");
         let openssl = |line: &str| {
-            let mut command = std::process::Command::new(Program::Openssl.require().expect("checked"));
+            let mut command = std::process::Command::new(Program::Openssl.require());
             let output =
                 command.args(line.split(' ')).current_dir(folder.path()).output().expect("openssl starts");
             assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
@@ -182,7 +180,7 @@ fn certificates_with_the_defaults_of_openssl_are_accepted() {
         for own in [&one, &pair("user")] {
             let etcdctl = Client::new(endpoint.clone(), &one.cert, Some(own));
             etcdctl.until(&["put", "key", "value"]);
-            let Some(keelson) = Program::Keelson.require() else { return };
+            let keelson = Program::Keelson.require();
             let ours = Client { shell: Shell::new(keelson, endpoint.clone()), ..etcdctl };
             assert_eq!(ours.call(&["get", "key"]), Ok("key\nvalue\n".to_owned()), "{kind:?} {own:?}");
         }
@@ -197,7 +195,7 @@ fn certificates_with_the_defaults_of_openssl_are_accepted() {
 
 #[test]
 fn three_members_serve_clients_of_their_authority_and_nobody_else() {
-    for kind in Kind::each(NEEDED) {
+    for kind in Kind::each() {
         let files = Files::new();
         let cluster = Cluster::launch(options(kind, 3, &files.mutual())).expect("the servers start");
         let good = files.issue("client", Subject { name: "client", hosts: &[], expired: false });
@@ -225,7 +223,7 @@ fn three_members_serve_clients_of_their_authority_and_nobody_else() {
 
 #[test]
 fn a_member_of_another_authority_or_expired_does_not_get_in() {
-    for kind in Kind::each(NEEDED) {
+    for kind in Kind::each() {
         let files = Files::new();
         let mut cluster = Cluster::prepare(options(kind, 3, &files.mutual())).expect("the servers");
         let stranger = Authority::new("other").issue(Subject::local("m2")).write(files.path(), "m2");
@@ -263,7 +261,7 @@ fn a_member_of_another_authority_or_expired_does_not_get_in() {
 /// etcd re-reads certificates but never the CA file.
 #[test]
 fn certificates_and_authorities_are_replaced_without_a_restart() {
-    let Some(kind) = Kind::keelson_only(NEEDED) else { return };
+    let kind = Kind::Keelson;
     let files = Files::new();
     let mut cluster = Cluster::launch(options(kind, 3, &files.mutual())).expect("the servers start");
     let before = files.issue("client", Subject { name: "before", hosts: &[], expired: false });
@@ -313,7 +311,7 @@ fn certificates_and_authorities_are_replaced_without_a_restart() {
 
 #[tokio::test]
 async fn the_wrong_scheme_is_told_so_and_silent_connections_hold_nobody_up() {
-    let Some(kind) = Kind::keelson_only(NEEDED) else { return };
+    let kind = Kind::Keelson;
     let files = Files::new();
     let cluster = Cluster::launch(options(kind, 1, &files.mutual())).expect("the server starts");
     let pair = files.issue("client", Subject::local("client"));
@@ -339,7 +337,7 @@ async fn the_wrong_scheme_is_told_so_and_silent_connections_hold_nobody_up() {
 
 #[tokio::test]
 async fn tls_on_a_plain_port_is_told_so() {
-    let Some(kind) = Kind::keelson_only(NEEDED) else { return };
+    let kind = Kind::Keelson;
     let cluster = Cluster::start(Options::new(kind, 1).quick()).await.expect("the server starts");
     let address = cluster.member(0).client_address();
     // The beginning of a TLS 1.2 record with a ClientHello.
@@ -355,7 +353,7 @@ async fn tls_on_a_plain_port_is_told_so() {
 
 #[test]
 fn revoked_certificates_are_refused() {
-    for kind in Kind::each(NEEDED) {
+    for kind in Kind::each() {
         let files = Files::new();
         let revoked = files.authority.issue(Subject { name: "gone", hosts: &[], expired: false });
         let gone = revoked.write(files.path(), "gone");
@@ -364,7 +362,7 @@ fn revoked_certificates_are_refused() {
         // etcd takes the list in DER only; ours takes both.
         if kind == Kind::Etcd {
             let der = files.path().join("crl.der");
-            let program = Program::Openssl.require().expect("checked by `Kind::each`");
+            let program = Program::Openssl.require();
             let (from, to) = (list.to_str().expect("UTF-8"), der.to_str().expect("UTF-8"));
             let output =
                 run(&program, &["crl", "-in", from, "-outform", "DER", "-out", to], "", COMMAND_WAIT);
@@ -394,7 +392,7 @@ fn revoked_certificates_are_refused() {
 
 #[test]
 fn only_allowed_host_names_are_let_in() {
-    for kind in Kind::each(NEEDED) {
+    for kind in Kind::each() {
         let files = Files::new();
         let mut flags = files.mutual();
         flags.push("--client-cert-allowed-hostname=app.example.com".to_owned());
@@ -409,7 +407,7 @@ fn only_allowed_host_names_are_let_in() {
 
 #[test]
 fn versions_and_suites_are_those_of_the_flags() {
-    for kind in Kind::each(NEEDED) {
+    for kind in Kind::each() {
         let files = Files::new();
         let pair = files.issue("client", Subject::local("client"));
         let started = |extra: &[&str]| {
@@ -440,7 +438,7 @@ fn versions_and_suites_are_those_of_the_flags() {
 
 #[test]
 fn members_are_let_in_by_their_common_name() {
-    for kind in Kind::each(NEEDED) {
+    for kind in Kind::each() {
         let files = Files::new();
         let client = files.issue("client", Subject { name: "client", hosts: &[], expired: false });
         let mut flags = files.mutual();
@@ -454,7 +452,7 @@ fn members_are_let_in_by_their_common_name() {
 
 #[test]
 fn a_member_must_come_from_an_address_in_its_certificate_unless_that_is_switched_off() {
-    for kind in Kind::each(NEEDED) {
+    for kind in Kind::each() {
         let files = Files::new();
         let client = files.issue("client", Subject { name: "client", hosts: &[], expired: false });
         // Its server side is reached under 127.0.0.1; as a client it claims another address.
@@ -493,7 +491,7 @@ fn a_member_must_come_from_an_address_in_its_certificate_unless_that_is_switched
 
 #[test]
 fn certificates_of_their_own_making_are_enough_to_be_encrypted() {
-    for kind in Kind::each(NEEDED) {
+    for kind in Kind::each() {
         let flags = ["--auto-tls".to_owned(), "--peer-auto-tls".to_owned()];
         let cluster = Cluster::launch(options(kind, 3, &flags)).expect("the servers start");
         let blind = vec!["--insecure-transport=false".to_owned(), "--insecure-skip-tls-verify".to_owned()];
@@ -518,7 +516,7 @@ fn without_third_member(kind: Kind, files: &Files, flags: &[String], subject: Su
 
 /// An answer over HTTP/1.1 to a request with a client's certificate.
 fn post(address: &str, files: &Files, pair: &Pair, path: &str, body: &str) -> String {
-    let program = Program::Openssl.require().expect("checked by `Kind::each`");
+    let program = Program::Openssl.require();
     let path_of = |path: &Path| path.to_str().expect("UTF-8").to_owned();
     let (ca, cert, key) = (path_of(&files.ca()), path_of(&pair.cert), path_of(&pair.key));
     let request = format!(
@@ -533,7 +531,7 @@ fn post(address: &str, files: &Files, pair: &Pair, path: &str, body: &str) -> St
 
 #[test]
 fn a_certificate_names_its_user_but_not_through_the_gateway() {
-    for kind in Kind::each(NEEDED) {
+    for kind in Kind::each() {
         let files = Files::new();
         let cluster = Cluster::launch(options(kind, 1, &files.mutual())).expect("the server starts");
         let endpoint = cluster.member(0).client_url();

@@ -1,6 +1,6 @@
 //! Traces reach an OpenTelemetry collector, with the names, resource and sampling that etcd's flags promise.
 //!
-//! `cargo test -p keelson-tests --test tracing`. The collector is one of our own; real etcd is asked first.
+//! `cargo test -p keelson-tests --test processes tracing::`. The collector is one of our own; real etcd is asked first.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -102,7 +102,7 @@ fn hex(bytes: &[u8]) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn calls_are_exported_and_belong_to_their_callers_traces() {
-    for kind in Kind::each(&[]) {
+    for kind in Kind::each() {
         let spans = record(kind, 1_000_000, 2).await;
         assert_eq!(spans.len(), 2, "{kind:?}: {spans:?}");
         for (resource, span) in &spans {
@@ -121,7 +121,7 @@ async fn calls_are_exported_and_belong_to_their_callers_traces() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn at_rate_zero_only_callers_decide() {
-    for kind in Kind::each(&[]) {
+    for kind in Kind::each() {
         let spans = record(kind, 0, 1).await;
         let traces: Vec<String> = spans.iter().map(|(_, span)| hex(&span.trace_id)).collect();
         assert_eq!(traces, [CALLER_TRACE], "{kind:?}");
@@ -131,7 +131,7 @@ async fn at_rate_zero_only_callers_decide() {
 /// A collector that is not there costs spans and nothing else.
 #[tokio::test(flavor = "multi_thread")]
 async fn without_a_collector_everything_else_goes_on() {
-    let Some(kind) = Kind::keelson_only(&[]) else { return };
+    let kind = Kind::Keelson;
     let options = Options::new(kind, 1)
         .quick()
         .flag("--enable-distributed-tracing")

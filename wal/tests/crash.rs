@@ -4,11 +4,10 @@
 //! What must hold: the recovered log equals the model after the last group whose write returned, or after the
 //! one that was in flight. Nothing else: no acknowledged operation is missing, no part of a group is there.
 
-mod common;
-
-use common::*;
 use keelson_wal::disk::{Crash, Fault, OpKind};
 use keelson_wal::{Op, OpenError, SimDisk, WalError};
+
+use crate::common::*;
 
 /// The states the disk may be in.
 #[derive(Clone, Default)]
@@ -136,7 +135,7 @@ fn power_cut_at_every_operation_of_a_workload() {
 
 #[test]
 fn power_cuts_at_seeded_operations() {
-    // More for a long run: WAL_CRASH_SEEDS=100000 cargo test -p keelson-wal --test crash --profile checked
+    // More for a long run: WAL_CRASH_SEEDS=100000 cargo test -p keelson-wal --test wal crash:: --profile checked
     let seeds = std::env::var("WAL_CRASH_SEEDS").map_or(400, |text| text.parse().expect("a number of seeds"));
     let mut sum = Reached::default();
     for seed in 1000..1000 + seeds {

@@ -1,13 +1,13 @@
 //! Tears are cut, damage is refused: every bit, every sector, and what disks do to whole writes.
 
-mod common;
-
 use std::path::{Path, PathBuf};
 
-use common::*;
 use keelson_wal::disk::{Crash, Fault};
 use keelson_wal::{EntryRecord, Identity, Op, OpenError, Options, REMEDY, ReadError, SimDisk, Wal};
 use proptest::prelude::*;
+
+use crate::common;
+use crate::common::*;
 
 /// A log of several segments, the last ones recycled (so that stale blocks lie behind the end), closed without
 /// a seal. Returns the disk and what the log holds.

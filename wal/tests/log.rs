@@ -1,14 +1,13 @@
 //! What the log does for its callers, without faults: reading back, recycling, purging, huge entries, space.
 
-mod common;
-
 use std::sync::Mutex;
 
-use common::*;
 use keelson_wal::disk::{Crash, Fault};
 use keelson_wal::{
     EntryRecord, Identity, Op, OpenError, Options, ReadError, SimDisk, Stage, Wal, WalError, verify,
 };
+
+use crate::common::*;
 
 fn fresh(seed: u64) -> (SimDisk, Wal<SimDisk>) {
     let disk = SimDisk::new(seed);

@@ -1,14 +1,13 @@
 //! The writer that polls the disk: its groups are as durable as the others, and its failures as final.
 
-mod common;
-
 use std::sync::mpsc::{Sender, channel};
 use std::time::Duration;
 
-use common::*;
 use keelson_wal::disk::{Crash, Fault};
 use keelson_wal::writer::{Begin, Observer, SyncSample, Writer, writer};
 use keelson_wal::{Disk, Op, Options, RealDisk, SimDisk, Wal, WalError, WriterHandle, WriterOptions};
+
+use crate::common::*;
 
 const GROUPS: u64 = 24;
 

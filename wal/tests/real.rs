@@ -1,7 +1,5 @@
 //! The log on the real file system, with real threads and a real kill.
 
-mod common;
-
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -9,10 +7,11 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use common::*;
 use keelson_wal::{
     Completion, Op, OpenError, Options, RealDisk, Recovered, Wal, WriterOptions, spawn_writer, verify,
 };
+
+use crate::common::*;
 
 /// Waits are bounded by this; nothing depends on how long anything takes.
 const DEADLINE: Duration = Duration::from_secs(120);
@@ -99,7 +98,7 @@ fn kill_9_loses_nothing_acknowledged() {
     let mut last_acknowledged = 0;
     for life in 1..6 {
         let mut child = Command::new(std::env::current_exe().unwrap())
-            .args(["kill_9_loses_nothing_acknowledged", "--exact", "--nocapture"])
+            .args([&keelson_testkit::test_name(), "--exact", "--nocapture"])
             .env(CHILD, root.path())
             .stdout(Stdio::piped())
             .stderr(Stdio::null())

@@ -1,7 +1,5 @@
 //! The writer: order of completions, group commit, durable mark, back-pressure, and what happens on errors.
 
-mod common;
-
 use std::future::Future;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -10,10 +8,11 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
-use common::*;
 use keelson_wal::disk::{Crash, Fault, OpKind};
 use keelson_wal::writer::{Begin, Observer, SyncSample, Writer, writer};
 use keelson_wal::{Completion, Op, SimDisk, WalError, WriterHandle, WriterOptions, spawn_writer};
+
+use crate::common::*;
 
 /// Waits are bounded by this; nothing depends on how long anything takes.
 const DEADLINE: Duration = Duration::from_secs(120);
@@ -381,7 +380,7 @@ fn by_default_a_failed_sync_ends_the_process() {
         return;
     }
     let output = std::process::Command::new(std::env::current_exe().unwrap())
-        .args(["by_default_a_failed_sync_ends_the_process", "--exact", "--nocapture"])
+        .args([&keelson_testkit::test_name(), "--exact", "--nocapture"])
         .env(CHILD, "1")
         .output()
         .unwrap();

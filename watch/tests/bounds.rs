@@ -2,15 +2,14 @@
 //!
 //! Source: `CONTRACT.md`, "Cost and bounds".
 
-mod support;
-
 use std::sync::Arc;
 use std::task::{Poll, Wake, Waker};
 
 use keelson_mvcc::types::{Revision, RevisionEvents};
 use keelson_watch::memory::{MemorySource, PlainCodec};
 use keelson_watch::{EventSource, Frame, Hub, HubOptions, SourceError, WatchRequest};
-use support::*;
+
+use crate::support::*;
 
 #[test]
 fn each_stream_is_woken_once_per_publication() {

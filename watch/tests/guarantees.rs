@@ -2,12 +2,11 @@
 //!
 //! Source: etcd API guarantees; etcd robustness track record.
 
-mod support;
-
 use std::time::Duration;
 
 use keelson_watch::{HubOptions, WatchRequest};
-use support::*;
+
+use crate::support::*;
 
 #[test]
 fn ordered_across_the_change_from_past_to_live() {

@@ -5,8 +5,6 @@
 //! Source: the validators of etcd's robustness tests (`validate/watch.go`), by their names: Filter, Ordered, Unique, Atomic,
 //! Reliable, Resumable, Bookmarkable, IsCreate, PrevKV.
 
-mod support;
-
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,7 +15,8 @@ use keelson_mvcc::types::{Event, EventKind, Revision, RevisionEvents};
 use keelson_watch::{Frame, HubOptions, WatchId, WatchRequest};
 use proptest::prelude::*;
 use proptest::sample::Index;
-use support::*;
+
+use crate::support::*;
 
 /// What the model knows of a watcher.
 struct Watcher {

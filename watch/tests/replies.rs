@@ -2,10 +2,9 @@
 //!
 //! Source: etcd v3rpc `watch.go`, mvcc `watcher.go`.
 
-mod support;
-
 use keelson_watch::{ControlError, Frame, HubOptions, StreamEnd, WatchRequest};
-use support::*;
+
+use crate::support::*;
 
 #[test]
 fn created_comes_before_any_event() {

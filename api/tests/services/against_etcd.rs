@@ -1,6 +1,6 @@
 //! The same requests to a real etcd and to us: every answer and every error must agree.
 //!
-//! Runs where `KEELSON_TEST_ETCD` names an etcd 3.7 binary. Left out of the comparison: identities and terms, sizes,
+//! Left out of the comparison: identities and terms, sizes,
 //! and what etcd leaves open (the order of equal sort keys, the order of listed leases).
 
 use std::{
@@ -13,11 +13,12 @@ use keelson_proto::etcdserverpb::{
     self as pb, CompactionRequest, Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp,
     TxnRequest, compare::TargetUnion, request_op::Request,
 };
+use keelson_testkit::peers::Program;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio_stream::StreamExt;
 use tonic::transport::Channel;
 
-use crate::kit::*;
+use crate::services::kit::*;
 
 const STEPS: usize = 4000;
 
@@ -280,20 +281,18 @@ impl Random {
     }
 }
 
-async fn pair() -> Option<(Member, Etcd, Pair)> {
-    let Ok(binary) = std::env::var("KEELSON_TEST_ETCD") else {
-        eprintln!("KEELSON_TEST_ETCD is not set: nothing was compared");
-        return None;
-    };
+async fn pair() -> (Member, Etcd, Pair) {
+    let binary = Program::Etcd.require().display().to_string();
     let member = Member::alone().await;
     let etcd = Etcd::start(&binary).await;
     let pair = Pair { ours: member.channel.clone(), theirs: etcd.channel.clone() };
-    Some((member, etcd, pair))
+    (member, etcd, pair)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "stage differential"]
 async fn random_requests() {
-    let Some((member, _etcd, pair)) = pair().await else { return };
+    let (member, _etcd, pair) = pair().await;
     let mut random = Random(StdRng::seed_from_u64(seed()));
     for id in 1..4 {
         both!(pair, lease_client::LeaseClient.lease_grant(pb::LeaseGrantRequest { ttl: 3600, id })).unwrap();
@@ -332,8 +331,9 @@ async fn random_requests() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "stage differential"]
 async fn streamed_ranges() {
-    let Some((_member, _etcd, pair)) = pair().await else { return };
+    let (_member, _etcd, pair) = pair().await;
     for number in 0..300 {
         let key = format!("k{number:04}").into_bytes().into();
         both!(
@@ -390,9 +390,10 @@ async fn streamed_ranges() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "stage differential"]
 async fn leases_members_and_maintenance() {
     use pb::*;
-    let Some((_member, _etcd, pair)) = pair().await else { return };
+    let (_member, _etcd, pair) = pair().await;
     let put = |key: &'static str, lease| PutRequest { key: key.into(), lease, ..Default::default() };
     let leases =
         [(7, 3600), (7, 3600), (8, 0), (9, -4), (-1, 1800), (10, 9_000_000_001), (11, 9_000_000_000)];
@@ -468,9 +469,10 @@ async fn leases_members_and_maintenance() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "stage differential"]
 async fn users_and_roles_that_do_not_exist() {
     use pb::*;
-    let Some((_member, _etcd, pair)) = pair().await else { return };
+    let (_member, _etcd, pair) = pair().await;
     macro_rules! ask {
         ($($method:ident($request:expr);)*) => {
             $(let _ = both!(pair, auth_client::AuthClient.$method($request));)*
@@ -508,9 +510,10 @@ async fn users_and_roles_that_do_not_exist() {
 
 /// What watch streams see of a history with transactions.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "stage differential"]
 async fn watches() {
     use pb::WatchCreateRequest;
-    let Some((member, _etcd, pair)) = pair().await else { return };
+    let (member, _etcd, pair) = pair().await;
     let mut random = Random(StdRng::seed_from_u64(seed() + 1));
     let newest = history(&member, &pair, &mut random, 0).await;
     for case in [
@@ -533,9 +536,10 @@ async fn watches() {
 
 /// The previous value is that before the revision, and none where that is compacted.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "stage differential"]
 async fn previous_values_where_they_are_not_obvious() {
     use pb::WatchCreateRequest;
-    let Some((member, _etcd, pair)) = pair().await else { return };
+    let (member, _etcd, pair) = pair().await;
     let mut random = Random(StdRng::seed_from_u64(seed() + 2));
     let newest = history(&member, &pair, &mut random, 1).await;
     for start in [newest / 2 + 1, newest / 2] {

@@ -7,7 +7,7 @@ use keelson_api::{
 use keelson_proto::etcdserverpb as pb;
 use keelson_raftstore::consensus::{MemberError, ReadIndexError, TimeoutCause};
 
-use crate::kit::*;
+use crate::services::kit::*;
 
 fn urls(list: &[&str]) -> Vec<String> {
     list.iter().map(|url| (*url).to_owned()).collect()

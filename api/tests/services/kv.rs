@@ -4,7 +4,7 @@ use keelson_api::errors;
 use keelson_proto::etcdserverpb as pb;
 use keelson_raftstore::consensus::{ProposeError, ReadIndexError, TimeoutCause};
 
-use crate::kit::*;
+use crate::services::kit::*;
 
 #[tokio::test]
 async fn a_fresh_store_is_at_one_and_its_first_write_at_two() {

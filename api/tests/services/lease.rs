@@ -8,7 +8,7 @@ use keelson_proto::etcdserverpb as pb;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-use crate::kit::*;
+use crate::services::kit::*;
 
 async fn grant(member: &Member, id: i64, ttl: i64) -> pb::LeaseGrantResponse {
     member.lease().lease_grant(pb::LeaseGrantRequest { ttl, id }).await.unwrap().into_inner()

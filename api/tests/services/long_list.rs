@@ -3,7 +3,7 @@
 use keelson_proto::etcdserverpb as pb;
 use prost::Message;
 
-use crate::kit::*;
+use crate::services::kit::*;
 
 /// Keys and bytes of a value: some three pieces in all.
 const KEYS: usize = 300;

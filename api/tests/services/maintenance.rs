@@ -4,7 +4,7 @@ use keelson_api::errors;
 use keelson_proto::etcdserverpb::{self as pb, AlarmMember, AlarmRequest};
 use sha2::{Digest, Sha256};
 
-use crate::kit::*;
+use crate::services::kit::*;
 
 fn alarm(action: i32, member_id: u64, alarm: i32) -> AlarmRequest {
     AlarmRequest { action, member_id, alarm }

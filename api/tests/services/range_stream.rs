@@ -4,7 +4,7 @@ use keelson_api::errors;
 use keelson_proto::etcdserverpb as pb;
 use tonic::Code;
 
-use crate::kit::*;
+use crate::services::kit::*;
 
 async fn fill(member: &Member, count: usize) {
     for number in 0..count {

@@ -9,7 +9,7 @@ use tonic_health::pb::{
     HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient,
 };
 
-use crate::kit::*;
+use crate::services::kit::*;
 
 #[tokio::test]
 async fn a_learner_answers_little() {

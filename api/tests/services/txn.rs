@@ -7,7 +7,7 @@ use keelson_proto::etcdserverpb::{
 };
 use keelson_raftstore::consensus::{ReadIndexError, TimeoutCause};
 
-use crate::kit::*;
+use crate::services::kit::*;
 
 fn op(request: Request) -> RequestOp {
     RequestOp { request: Some(request) }

@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Streaming};
 
-use crate::kit::*;
+use crate::services::kit::*;
 
 struct Session {
     requests: mpsc::Sender<pb::WatchRequest>,

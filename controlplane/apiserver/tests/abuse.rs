@@ -8,10 +8,6 @@
 //!
 //! Source: the list of attacks in CVE-2023-44487 (resets), CVE-2019-11253 (deep documents, aliases), CVE-2007-6750 (slow heads).
 
-mod common;
-#[path = "common/port.rs"]
-mod port;
-
 use std::env;
 use std::net::SocketAddr;
 use std::process::{Child, Command, Stdio};
@@ -33,6 +29,9 @@ use keelson_schema::Schema;
 use serde_json::{Value, json};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
+
+use crate::common;
+use crate::port;
 
 /// What all attacks together may add to the memory of the process.
 const GROWTH_BYTES_MAX: u64 = 256 << 20;
@@ -164,7 +163,7 @@ impl Attackers {
     fn new(at: usize, address: SocketAddr) -> Attackers {
         let program = env::current_exe().unwrap();
         let mut command = Command::new("nice");
-        command.args(["-n", "10"]).arg(program).args(["--ignored", "--exact", "attackers"]);
+        command.args(["-n", "10"]).arg(program).args(["--ignored", "--exact", "abuse::attackers"]);
         command.env(ATTACK, format!("{at} {address}")).stdout(Stdio::null()).stderr(Stdio::null());
         Attackers(command.spawn().unwrap())
     }
@@ -177,9 +176,9 @@ impl Drop for Attackers {
 }
 
 #[tokio::test]
-#[ignore = "what the test below starts"]
+#[ignore = "no stage: the test below starts it"]
 async fn attackers() {
-    let Ok(said) = env::var(ATTACK) else { return };
+    let said = env::var(ATTACK).expect("an attack and its address");
     let (at, address) = said.split_once(' ').unwrap();
     let (attack, address) = (ATTACKS[at.parse::<usize>().unwrap()].1, address.parse().unwrap());
     let one = || async move {

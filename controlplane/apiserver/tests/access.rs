@@ -1,8 +1,6 @@
 //! Authorization, against recordings of upstream's packages and a real server (`record/access`, `tests/fixtures/kubernetes`), and
 //! revocable tokens.
 
-mod common;
-
 use std::io::Read;
 use std::sync::Arc;
 
@@ -18,6 +16,8 @@ use keelson_apiserver::store::memory::Memory;
 use keelson_schema::{Object, Schema, json};
 use rcgen::{CertificateParams, KeyPair};
 use serde_json::{Value, json};
+
+use crate::common;
 
 fn texts(value: &Value) -> Vec<String> {
     value.as_array().into_iter().flatten().map(|text| text.as_str().unwrap().to_owned()).collect()

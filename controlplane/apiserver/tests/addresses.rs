@@ -1,9 +1,5 @@
 //! Allocation of cluster IPs and node ports, with concurrent servers and crashes.
 
-mod common;
-#[path = "common/far.rs"]
-mod far;
-
 use std::collections::HashSet;
 use std::future;
 use std::pin::pin;
@@ -26,7 +22,8 @@ use keelson_apiserver::store::{
 use keelson_schema::special::time::{self, Precision};
 use serde_json::{Value, json};
 
-use far::Far;
+use crate::common;
+use crate::far::Far;
 
 const SERVICES: &str = "/api/v1/namespaces/default/services";
 const ADDRESSES: &str = "/apis/networking.k8s.io/v1/ipaddresses";

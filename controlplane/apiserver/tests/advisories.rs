@@ -1,7 +1,5 @@
 //! Regression tests for Kubernetes security advisories (`docs/security.md`).
 
-mod common;
-
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -15,6 +13,8 @@ use keelson_apiserver::store::Store;
 use keelson_apiserver::store::memory::Memory;
 use keelson_schema::Schema;
 use serde_json::{Value, json};
+
+use crate::common;
 
 async fn send(server: &Server, method: &str, path: &str, kind: &str, body: String) -> (u16, String) {
     send_as(server, &common::admin(), method, path, kind, body).await

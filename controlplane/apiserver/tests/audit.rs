@@ -1,7 +1,5 @@
 //! Audit events, against those of a real kube-apiserver (`tests/fixtures/kubernetes/audit.json`).
 
-mod common;
-
 use std::convert::Infallible;
 use std::net::Ipv4Addr;
 use std::pin::Pin;
@@ -20,6 +18,8 @@ use parking_lot::Mutex;
 use regex::Regex;
 use serde_json::{Value, json};
 use tower::Service;
+
+use crate::common;
 
 /// Requests whose events are others, and why. One that agrees must not be listed.
 const WAITING: &[(&str, &str)] = &[];

@@ -1,7 +1,5 @@
 //! The preconditions of a write are checked again at commit, whatever happened since admission.
 
-mod common;
-
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -14,6 +12,8 @@ use keelson_apiserver::store::{
     At, Committed, Found, Keys, Lease, Pages, Range, Store, StoreError, StoredObject, Watch, Write, WriteOp,
 };
 use serde_json::{Value, json};
+
+use crate::common;
 
 const CONFIGMAPS: &str = "/api/v1/namespaces/a/configmaps";
 const QUOTAS: &str = "/api/v1/namespaces/a/resourcequotas";

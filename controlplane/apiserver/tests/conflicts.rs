@@ -3,10 +3,6 @@
 //! Source: the rules of resourceVersion (`apiserver/pkg/storage/etcd3/store.go`, `GuaranteedUpdate`) and of who owns a field
 //! (sigs.k8s.io/structured-merge-diff).
 
-mod common;
-#[path = "common/far.rs"]
-mod far;
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -17,7 +13,8 @@ use keelson_apiserver::server::Server;
 use keelson_apiserver::store::Store;
 use serde_json::{Value, json};
 
-use far::Far;
+use crate::common;
+use crate::far::Far;
 
 const ALL: &str = "/api/v1/namespaces/n/configmaps";
 const ONE: &str = "/api/v1/namespaces/n/configmaps/shared";

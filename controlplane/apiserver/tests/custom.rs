@@ -1,11 +1,5 @@
 //! Custom resources: what a real kube-apiserver answered (`tests/fixtures/kubernetes`), and what we answer.
 
-#[path = "common/clock.rs"]
-mod clock;
-mod common;
-#[path = "common/replay.rs"]
-mod replay;
-#[path = "custom/running.rs"]
 mod running;
 
 use std::sync::Arc;
@@ -23,7 +17,8 @@ use keelson_apiserver::store::memory::Memory;
 use keelson_apiserver::store::{Keys, Range, Store};
 use serde_json::{Value, json};
 
-use replay::{agree, masked, request};
+use crate::common;
+use crate::replay::{agree, masked, request};
 
 /// A server with the namespaces every cluster has, and its store.
 async fn server() -> (Server, Arc<Memory>) {

@@ -1,9 +1,5 @@
 //! What a real kube-apiserver answered (`tests/fixtures/kubernetes`), and what we answer.
 
-mod common;
-#[path = "common/replay.rs"]
-mod replay;
-
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -15,7 +11,8 @@ use keelson_apiserver::store::Store;
 use keelson_apiserver::store::memory::Memory;
 use serde_json::Value;
 
-use replay::{agree, masked, request};
+use crate::common;
+use crate::replay::{agree, masked, request};
 
 /// Requests whose answers wait for what is not there yet, and why.
 const DISCOVERY_WAITING: &[(&str, &str)] = &[

@@ -1,7 +1,5 @@
 //! The list cache: a repeated list equals, byte for byte, that of a server with an empty cache.
 
-mod common;
-
 use std::io::Read;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,6 +18,8 @@ use keelson_schema::Schema;
 use keelson_schema::codec::{self, Format};
 use serde_json::json;
 use tower::Service;
+
+use crate::common;
 
 const METADATA: &str = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1";
 const OBJECTS: usize = 300;

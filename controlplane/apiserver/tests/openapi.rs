@@ -1,18 +1,18 @@
 //! The OpenAPI documents: their encodings, and their content against upstream's.
 
-mod common;
-
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use bytes::Bytes;
-use common::admin;
 use http::{Request, Response};
 use keelson_apiserver::served_versions::ServedVersions;
 use keelson_apiserver::server::Server;
 use keelson_apiserver::store::memory::Memory;
 use serde_json::Value;
+
+use crate::common;
+use crate::common::admin;
 
 async fn ask(server: &Server, path: &str, headers: &[(&str, &str)]) -> Response<Bytes> {
     let mut request = Request::get(path);
@@ -241,7 +241,7 @@ const KNOWN: [(&str, &str); 13] = [
 ];
 
 #[tokio::test]
-#[ignore = "needs the module of upstream's documents: the stage schema of scripts/test"]
+#[ignore = "stage schema"]
 async fn documents_say_what_upstreams_say() {
     let server = served("api/all=true".parse().unwrap());
     let folder = upstream();
@@ -272,7 +272,7 @@ async fn documents_say_what_upstreams_say() {
 }
 
 #[tokio::test]
-#[ignore = "needs the module of upstream's documents: the stage schema of scripts/test"]
+#[ignore = "stage schema"]
 async fn enums_have_the_values_that_upstream_declares() {
     let server = served("api/all=true".parse().unwrap());
     let source = upstream().join("../../pkg/generated/openapi/zz_generated.openapi.go");

@@ -1,7 +1,5 @@
 //! List pagination, lists and watches at compacted revisions, and names in paths.
 
-mod common;
-
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -13,6 +11,8 @@ use keelson_apiserver::store::memory::Memory;
 use keelson_schema::Schema;
 use keelson_schema::codec::{self, Format};
 use serde_json::{Value, json};
+
+use crate::common;
 
 struct Kit {
     server: Server,

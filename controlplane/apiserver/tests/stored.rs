@@ -1,7 +1,5 @@
 //! Objects as a real kube-apiserver stores them (`tests/fixtures/kubernetes/objects.json`), read by ours.
 
-mod common;
-
 use std::sync::Arc;
 
 use base64::Engine;
@@ -13,6 +11,8 @@ use keelson_apiserver::store::{Store, Written};
 use keelson_schema::Schema;
 use keelson_schema::codec::{self, Format};
 use serde_json::Value;
+
+use crate::common;
 
 /// Objects that a real server changes when it reads them, and how.
 const WAITING: &[(&str, &str)] = &[

@@ -1,7 +1,5 @@
 //! Which fields each subresource may write: the strategies of k8s.io/kubernetes `pkg/registry`.
 
-mod common;
-
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -9,6 +7,8 @@ use http::Request;
 use keelson_apiserver::server::Server;
 use keelson_apiserver::store::memory::Memory;
 use serde_json::{Value, json};
+
+use crate::common;
 
 /// Sends an object, and gives what the server answers.
 async fn send(server: &Server, method: &str, path: &str, body: &Value) -> Value {

@@ -1,7 +1,5 @@
 //! The columns of every kind, as upstream's printers define them (`controlplane/kinds/record/columns` wrote them down).
 
-mod common;
-
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -11,6 +9,8 @@ use keelson_apiserver::served_versions::ServedVersions;
 use keelson_apiserver::store::memory::Memory;
 use keelson_schema::Schema;
 use serde_json::{Value, json};
+
+use crate::common;
 
 /// Kinds that cannot be listed.
 const UNLISTED: [&str; 2] = ["ComponentStatus", "Scale"];

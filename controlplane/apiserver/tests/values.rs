@@ -2,8 +2,6 @@
 //!
 //! `keelson-schema` and the corpus compare the spellings themselves with upstream's.
 
-mod common;
-
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -12,6 +10,8 @@ use keelson_apiserver::server::Server;
 use keelson_apiserver::store::Store;
 use keelson_apiserver::store::memory::Memory;
 use serde_json::{Value, json};
+
+use crate::common;
 
 const QUANTITIES: &[&str] = &[
     "0",

@@ -1,16 +1,14 @@
 //! Round trips of every kind through every version, and idempotence of defaulting.
 
-#[path = "../../schema/tests/common/generate.rs"]
-mod generate;
-
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use generate::{Maker, Random};
 use keelson_kinds::convert::{Version, convert};
 use keelson_kinds::defaults::Defaults;
 use keelson_schema::codec::{self, Format};
 use keelson_schema::{Object, Schema, json};
+
+use crate::generate::{Maker, Random};
 
 /// Data that a round trip loses, upstream too: kind, version, and the lost part.
 const LOST: &[(&str, &str, &str)] = &[

@@ -1,20 +1,17 @@
 //! Cluster IP allocation on every store, including an external etcd.
 
-mod common;
-
-#[path = "../../apiserver/tests/common/mod.rs"]
-mod server;
-
 use std::collections::HashMap;
 
 use bytes::Bytes;
-use common::Kit;
 use futures::StreamExt;
 use http::Request;
 use keelson_apiserver::server::Server;
 use keelson_apiserver::store::memory::folder;
 use keelson_apiserver::store::{Keys, Store, StoreEvent};
 use serde_json::{Value, json};
+
+use crate::common::Kit;
+use crate::server;
 
 const SERVICES: &str = "/api/v1/namespaces/default/services";
 

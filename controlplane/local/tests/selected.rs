@@ -2,16 +2,10 @@
 //!
 //! The in-memory store has no index and scans. Both must agree at every revision, for any writer and any encoding.
 
-mod common;
-
-#[path = "../../apiserver/tests/common/mod.rs"]
-mod server;
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
-use common::members::Member;
 use http::Request;
 use keelson_apiserver::catalog::Catalog;
 use keelson_apiserver::selector::{fields, labels, terms};
@@ -23,6 +17,9 @@ use keelson_local::LocalStore;
 use keelson_schema::Schema;
 use keelson_schema::codec::{self, Format};
 use serde_json::{Value, json};
+
+use crate::common::members::Member;
+use crate::server;
 
 const PODS: usize = 400;
 

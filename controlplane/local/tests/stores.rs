@@ -1,18 +1,17 @@
 //! The conformance suite of `Store`, run against each implementation.
 
-mod common;
-#[path = "stores/remote.rs"]
 mod remote;
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use common::Kit;
 use futures::StreamExt;
 use keelson_apiserver::store::{
     At, Change, Committed, Filter, Found, Keys, Page, Range, Store, StoreError, StoreEvent, StoredObject,
     Watch, Write, WriteOp, Written,
 };
+
+use crate::common::Kit;
 
 async fn put(store: &dyn Store, key: &str, after: u64, value: &str) -> u64 {
     match store.put(key, after, Bytes::copy_from_slice(value.as_bytes())).await.unwrap() {

@@ -3,16 +3,10 @@
 //! Expectations: Kubernetes' documentation of API concepts ("Resource versions"), and the recorded answers of a real
 //! kube-apiserver in `tests/fixtures/kubernetes/lists.json` and `requests.json`.
 
-mod common;
-
-#[path = "../../apiserver/tests/common/mod.rs"]
-mod server;
-
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use common::Kit;
 use futures::StreamExt;
 use http::Request;
 use keelson_apiserver::response::Payload;
@@ -21,6 +15,9 @@ use keelson_apiserver::server::{Ambient, Options, Server, Sleep};
 use keelson_apiserver::store::Store;
 use keelson_schema::Schema;
 use serde_json::{Value, json};
+
+use crate::common::Kit;
+use crate::server;
 
 const PATH: &str = "/api/v1/namespaces/n/configmaps";
 

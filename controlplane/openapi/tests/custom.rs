@@ -1,8 +1,6 @@
 //! The documents of custom resources are those of a real kube-apiserver with the same CRDs
 //! (`tests/fixtures/kubernetes/custom_openapi.json`).
 
-mod wire;
-
 use std::collections::BTreeMap;
 use std::io::Read;
 
@@ -14,7 +12,8 @@ use keelson_openapi::{
 };
 use keelson_schema::Schema;
 use serde_json::Value;
-use wire::{fields, sorted};
+
+use crate::wire::{fields, sorted};
 
 /// Where two trees differ, one line for each place.
 fn differences(path: &str, found: &Value, wanted: &Value, out: &mut Vec<String>) {

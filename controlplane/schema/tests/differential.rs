@@ -2,20 +2,15 @@
 //!
 //! Source: apimachinery 0.37.0 and k8s.io/api 0.37.0, run by tests/peers/codec.
 
-#[path = "common/mod.rs"]
-mod common;
-#[path = "common/generate.rs"]
-mod generate;
-#[path = "common/oracle.rs"]
-mod oracle;
-
 use bytes::Bytes;
-use generate::{Maker, Random};
 use keelson_schema::codec::{self, Format};
 use keelson_schema::table::TypeId;
 use keelson_schema::transcode::{self, Projection};
 use keelson_schema::{Schema, json};
-use oracle::{Answer, Case};
+
+use crate::generate::{Maker, Random};
+use crate::oracle;
+use crate::oracle::{Answer, Case};
 
 /// Bodies of each kind.
 const BODIES: usize = 36;
@@ -119,7 +114,7 @@ fn compare(
 }
 
 #[test]
-#[ignore = "needs the oracle: tests/peers/build.sh kube-codec"]
+#[ignore = "stage schema"]
 fn bodies_of_every_kind_are_read_and_written_as_upstream_does() {
     let schema = Schema::current();
     // Another seed looks at other bodies: KEELSON_TEST_SEED=7.
@@ -208,7 +203,7 @@ fn damage(random: &mut Random, body: &mut Vec<u8>) {
 }
 
 #[test]
-#[ignore = "needs the oracle: tests/peers/build.sh kube-codec"]
+#[ignore = "stage schema"]
 fn yaml_by_hand_is_read_as_upstream_does() {
     let bodies = [
         "a: b",
@@ -246,7 +241,7 @@ fn yaml_by_hand_is_read_as_upstream_does() {
 }
 
 #[test]
-#[ignore = "needs the oracle: tests/peers/build.sh kube-codec"]
+#[ignore = "stage schema"]
 fn quantities_times_and_durations_are_those_of_upstream() {
     let mut random = Random(4711);
     let mut made =
@@ -306,7 +301,7 @@ fn quantities_times_and_durations_are_those_of_upstream() {
 }
 
 #[test]
-#[ignore = "needs the oracle: tests/peers/build.sh kube-codec"]
+#[ignore = "stage schema"]
 fn damaged_json_is_refused_in_the_words_of_go() {
     let schema = Schema::current();
     let mut random = Random(77);

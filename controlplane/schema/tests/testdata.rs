@@ -2,14 +2,14 @@
 //!
 //! Source: k8s.io/api, testdata/HEAD, of the release that tests/peers/codec/go.mod pins.
 
-mod common;
-
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use keelson_schema::Schema;
 use keelson_schema::codec::{self, Format};
 use keelson_schema::json::{self, TypeMeta};
+
+use crate::common;
 
 const FORMATS: [(Format, &str); 3] =
     [(Format::Json, "json"), (Format::Yaml, "yaml"), (Format::Protobuf, "pb")];
@@ -36,7 +36,7 @@ fn difference(found: &[u8], expected: &[u8]) -> String {
 }
 
 #[test]
-#[ignore = "needs recorded objects: tests/peers/build.sh kube-testdata"]
+#[ignore = "stage schema"]
 fn every_kind_keeps_its_bytes_in_nine_directions() {
     let folder = common::peer("kube-testdata-0.37.0/HEAD", "kube-testdata");
     let schema = Schema::current();

@@ -597,17 +597,17 @@ impl Machine for RocksMachine {
 }
 
 /// Tests told once, with a machine as type parameter, and run on every engine.
-#[macro_export]
+#[allow(unused_macros, reason = "the fuzz targets include this module too")]
 macro_rules! on_every_engine {
     ($($(#[$meta:meta])* fn $name:ident<$machine:ident>() $body:block)*) => {
         $(
             $(#[$meta])*
             #[test]
             fn $name() {
-                fn story<$machine: common::Machine>() $body
-                story::<common::MemoryMachine>();
+                fn story<$machine: crate::common::Machine>() $body
+                story::<crate::common::MemoryMachine>();
                 #[cfg(feature = "rocks")]
-                story::<common::RocksMachine>();
+                story::<crate::common::RocksMachine>();
             }
         )*
     };

@@ -41,23 +41,16 @@ var suites = []suite{
 	{"auth", suiteAuth},
 }
 
-// Features that the server is known to lack.
-var lacking = map[string]bool{}
-
 func main() {
 	endpoints := flag.String("endpoints", "http://127.0.0.1:2379", "comma-separated endpoints")
-	without := flag.String("without", "", "comma-separated features the server lacks: auth, snapshot")
 	flag.Parse()
-	for _, feature := range strings.Split(*without, ",") {
-		lacking[feature] = true
-	}
 	wanted := map[string]bool{}
 	for _, name := range flag.Args() {
 		wanted[name] = true
 	}
 	failed := 0
 	for _, suite := range suites {
-		if (len(wanted) > 0 && !wanted[suite.name]) || lacking[suite.name] {
+		if len(wanted) > 0 && !wanted[suite.name] {
 			continue
 		}
 		if err := runSuite(suite, strings.Split(*endpoints, ",")); err != nil {

@@ -54,9 +54,6 @@ func suiteMaintenance(ctx context.Context, client *clientv3.Client) {
 	if len(client.Endpoints()) > 1 {
 		moveLeader(ctx, client)
 	}
-	if lacking["snapshot"] {
-		return
-	}
 	snapshot, err := client.SnapshotWithVersion(ctx)
 	check(err)
 	defer snapshot.Snapshot.Close()

@@ -1,8 +1,8 @@
 """Python clients of the store: aetcd over gRPC and etcd3gw over the JSON gateway.
 
-    python smoke.py HOST:PORT [FEATURE,...]
+    python smoke.py HOST:PORT
 
-The server must be empty; the features named after its address are left out (gateway, snapshot). Each suite prints "ok <name>"; the first failed expectation ends the program.
+The server must be empty. Each suite prints "ok <name>"; the first failed expectation ends the program.
 """
 
 import asyncio
@@ -12,9 +12,6 @@ import threading
 
 import aetcd
 import etcd3gw
-
-
-LACKING = sys.argv[2].split(",") if len(sys.argv) > 2 else []
 
 
 def expect(what, got, want):
@@ -104,10 +101,9 @@ async def maintenance(client):
     members = [member async for member in client.members()]
     expect("members", len(members) > 0, True)
     await client.defragment()
-    if "snapshot" not in LACKING:
-        snapshot = io.BytesIO()
-        await client.snapshot(snapshot)
-        expect("size of the snapshot modulo a sector", len(snapshot.getvalue()) % 512, 32)
+    snapshot = io.BytesIO()
+    await client.snapshot(snapshot)
+    expect("size of the snapshot modulo a sector", len(snapshot.getvalue()) % 512, 32)
     print("ok aetcd maintenance")
 
 
@@ -147,5 +143,4 @@ def gateway(host, port):
 if __name__ == "__main__":
     address = sys.argv[1].rsplit(":", 1)
     asyncio.run(grpc(*address))
-    if "gateway" not in LACKING:
-        gateway(*address)
+    gateway(*address)

@@ -1,9 +1,6 @@
 //! Decoding requests and encoding answers, as the services do it.
 
-mod common;
-
 use bytes::{Bytes, BytesMut};
-use common::guard;
 use keelson_api::convert;
 use keelson_api::services::WatchCodec;
 use keelson_guard::Bound;
@@ -11,6 +8,8 @@ use keelson_mvcc::types::{Event, EventKind, KeyValue, RangeReply};
 use keelson_proto::etcdserverpb as pb;
 use keelson_watch::FrameCodec;
 use prost::Message;
+
+use crate::common::guard;
 
 fn put() -> pb::PutRequest {
     pb::PutRequest {

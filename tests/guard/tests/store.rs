@@ -1,12 +1,9 @@
 //! A write on its way through the store: proposed, logged, applied, matched against watches.
 
-mod common;
-
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use common::guard;
 use keelson_guard::Bound;
 use keelson_mvcc::types::{Command, Event, EventKind, KeyRange, KeyValue, LogPosition, Put, RevisionEvents};
 use keelson_mvcc::{ApplyEntry, RocksEngine, RocksOptions, Store, StoreOptions};
@@ -16,6 +13,8 @@ use keelson_wal::{EntryRecord, Identity, Op, Options, RealDisk, Stage, Wal};
 use keelson_watch::memory::MemorySource;
 use keelson_watch::{FrameCodec, Hub, HubOptions, WatchRequest};
 use openraft_rt_tokio::TokioRuntime;
+
+use crate::common::guard;
 
 /// Operations per measurement, and of one group.
 const MANY: u64 = 1000;

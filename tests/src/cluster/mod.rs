@@ -7,7 +7,6 @@
 mod member;
 mod ports;
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use keelson_proto::etcdserverpb as pb;
@@ -50,22 +49,11 @@ impl Kind {
     }
 
     /// The servers a suite runs against: real etcd, which tests the suite, then the one under test (once if that is etcd
-    /// too). Empty, with the reason printed, if one of them or of the programs `needed` is missing.
-    pub fn each(needed: &[Program]) -> Vec<Self> {
-        if needed.iter().any(|program| program.require().is_none()) {
-            return Vec::new();
-        }
+    /// too).
+    pub fn each() -> Vec<Self> {
         let mut kinds = vec![Self::Etcd, Self::subject()];
         kinds.dedup();
-        if kinds.iter().any(|kind| kind.require().is_none()) {
-            return Vec::new();
-        }
         kinds
-    }
-
-    /// The same where etcd does not promise what the test asks for.
-    pub fn keelson_only(needed: &[Program]) -> Option<Self> {
-        Self::each(needed).into_iter().find(|kind| *kind == Self::Keelson)
     }
 
     fn program(self) -> Program {
@@ -73,11 +61,6 @@ impl Kind {
             Self::Keelson => Program::Keelson,
             Self::Etcd => Program::Etcd,
         }
-    }
-
-    /// The binary, or `None` with the reason printed if the suite is to be skipped.
-    pub fn require(self) -> Option<PathBuf> {
-        self.program().require()
     }
 }
 
@@ -167,9 +150,6 @@ impl Options {
 /// Why a cluster could not be started or reached.
 #[derive(Debug, thiserror::Error)]
 pub enum ClusterError {
-    /// The binary is not there.
-    #[error("{0:?} is not installed")]
-    Missing(Kind),
     /// The operating system refused.
     #[error("start or signal a member")]
     Io(#[from] std::io::Error),
@@ -219,9 +199,9 @@ impl Cluster {
     /// Chooses ports and folders, and starts nothing.
     ///
     /// # Errors
-    /// If the binary or a folder is not there.
+    /// If its folder cannot be made.
     pub fn prepare(options: Options) -> Result<Self, ClusterError> {
-        let program = options.kind.program().find().ok_or(ClusterError::Missing(options.kind))?;
+        let program = options.kind.program().require();
         let folder = match std::env::var_os("KEELSON_TEST_DIR") {
             Some(parent) => TempDir::with_prefix_in("keelson-test-", parent)?,
             None => TempDir::with_prefix("keelson-test-")?,
@@ -243,7 +223,7 @@ impl Cluster {
     /// If the binary is not there.
     pub fn prepare_joining(&mut self) -> Result<usize, ClusterError> {
         let kind = self.options.kind;
-        let program = kind.program().find().ok_or(ClusterError::Missing(kind))?;
+        let program = kind.program().require();
         let index = self.members.len();
         let mut member = Member::new(index, program, self.folder.path(), self.options.scheme);
         let known = self.members.iter().filter(|member| member.is_running()).chain([&member]);

@@ -80,18 +80,9 @@ pub struct Sides {
 pub type Outcome = Result<Tally, Box<Difference>>;
 
 impl Sides {
-    /// The server under test beside etcd; `None` with the reason printed if one is missing.
-    pub fn subject(size: usize) -> Option<Self> {
-        let sides = Self {
-            left: Kind::subject(),
-            right: Kind::Etcd,
-            size,
-            left_flags: Vec::new(),
-            flags: Vec::new(),
-        };
-        sides.left.require()?;
-        sides.right.require()?;
-        Some(sides)
+    /// The server under test beside etcd.
+    pub fn subject(size: usize) -> Self {
+        Self { left: Kind::subject(), right: Kind::Etcd, size, left_flags: Vec::new(), flags: Vec::new() }
     }
 
     /// Flags of a server in a differential run: small limits, so that ordinary operations cross them, no fsync (nothing

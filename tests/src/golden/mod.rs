@@ -45,18 +45,17 @@ impl Suite {
     /// # Panics
     /// If an answer is another than recorded and not listed, or listed and not another.
     pub fn hold(&self, generation: &str, programs: &[(&'static str, Program)]) {
-        let found = programs.iter().map(|(name, program)| Some((*name, program.require()?)));
-        let Some(programs) = found.collect::<Option<Vec<_>>>() else { return };
+        let programs: Vec<_> = programs.iter().map(|(name, program)| (*name, program.require())).collect();
         let scenes = scenes::commands(&self.read("commands.txt"));
         let answers = format!("answers/{generation}.txt");
         let open = |access| Session::new(&programs, &self.file("files"), self.prepare, access);
         if switch("KEELSON_TEST_RECORD") {
-            let Some(real) = RealApiServer::start(&[]) else { return };
+            let real = RealApiServer::start(&[]);
             let said = play(&scenes, &open(&real.access()));
             std::fs::write(self.file(&answers), scenes::show(&said)).expect("the answers are written");
             return;
         }
-        let Some(keelson) = ControlPlane::start() else { return };
+        let keelson = ControlPlane::start();
         let said = play(&scenes, &open(&keelson.access()));
         self.compare(generation, &scenes::recorded(&self.read(&answers)), &said);
     }

@@ -96,6 +96,7 @@ impl Session {
             .env("HOME", place)
             .env("KUBECONFIG", place.join("kubeconfig"))
             .env("TZ", "UTC")
+            .envs(crate::kubectl::THRIFTY)
             .envs(self.variables())
             .stdin(Stdio::null())
             .output()

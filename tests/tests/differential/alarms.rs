@@ -5,14 +5,14 @@
 
 use keelson_tests::differential::generate::Profile;
 use keelson_tests::differential::run::Sides;
-use keelson_tests::environment::number;
+use keelson_tests::environment::{number, sized};
 
 use super::{compare_sides, exercised};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn random_operations_under_alarms_get_equal_answers() {
-    let Some(sides) = Sides::subject(1) else { return };
-    let total = number("KEELSON_DIFF_ALARM_OPS", 10_000);
+    let sides = Sides::subject(1);
+    let total = sized("KEELSON_DIFF_ALARM_OPS", 5_000, 10_000);
     let tally = compare_sides(sides, Profile::Alarms, total, number("KEELSON_DIFF_SEED", 5_000_000)).await;
     exercised(
         &tally,
@@ -22,7 +22,7 @@ async fn random_operations_under_alarms_get_equal_answers() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn with_a_quota_of_nothing_every_write_raises_the_alarm_as_with_etcd() {
-    let Some(mut sides) = Sides::subject(1) else { return };
+    let mut sides = Sides::subject(1);
     sides.flags.push("--quota-backend-bytes=1".to_owned());
     let total = number("KEELSON_DIFF_ALARM_OPS", 10_000) / 4;
     let tally = compare_sides(sides, Profile::Alarms, total, number("KEELSON_DIFF_SEED", 5_500_000)).await;

@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_gateway_answers_good_and_bad_requests_as_etcds_does() {
-    let Some(sides) = Sides::subject(1) else { return };
+    let sides = Sides::subject(1);
     let first = number("KEELSON_DIFF_SEED", 4_000_000);
     let mut runs = JoinSet::new();
     for seed in first..first + number("KEELSON_DIFF_GATEWAYS", 2) {

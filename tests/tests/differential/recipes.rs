@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sessions_wait_for_each_other_as_with_etcd() {
-    let Some(sides) = Sides::subject(1) else { return };
+    let sides = Sides::subject(1);
     let first = number("KEELSON_DIFF_SEED", 3_000_000);
     let mut runs = JoinSet::new();
     for seed in first..first + number("KEELSON_DIFF_RECIPES", 4) {

@@ -21,7 +21,7 @@ pub(crate) struct Keeper {
 /// Writes a kubeconfig for the server and gives its path.
 pub(crate) fn kubeconfig(folder: &Path, server: &ControlPlane) -> String {
     let path = folder.join("kubeconfig");
-    std::fs::write(&path, server.access().kubeconfig(crate::NAMESPACE)).unwrap();
+    std::fs::write(&path, server.access().kubeconfig(crate::informers::NAMESPACE)).unwrap();
     path.display().to_string()
 }
 

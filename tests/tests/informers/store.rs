@@ -31,9 +31,9 @@ pub(crate) struct Stored {
 }
 
 impl Store {
-    /// The store of a control plane; `None` means "skip", with the reason printed.
-    pub(crate) fn of(server: &ControlPlane) -> Option<Self> {
-        Some(Self { etcdctl: Program::Etcdctl.require()?, endpoint: server.store() })
+    /// The store of a control plane.
+    pub(crate) fn of(server: &ControlPlane) -> Self {
+        Self { etcdctl: Program::Etcdctl.require(), endpoint: server.store() }
     }
 
     fn run(&self, arguments: &[&str], input: &[u8]) -> Vec<u8> {

@@ -1,7 +1,7 @@
 //! `kubectl apply -f crd && kubectl wait --for=condition=Established`, as install scripts have it.
 //!
 //! `wait` fails at once if it finds the CRD without conditions. A long run, for a machine with other work on it:
-//! `KEELSON_TEST_ROUNDS=1000 cargo test -p keelson-tests --test kubectl apply_and_wait`.
+//! `KEELSON_TEST_ROUNDS=1000 cargo test -p keelson-tests --test processes apply_and_wait`.
 
 use keelson_tests::control_plane::ControlPlane;
 use keelson_tests::environment::number;
@@ -11,8 +11,8 @@ use serde_json::json;
 
 /// Each round leaves its CRD behind, so later rounds run beside more and more of them.
 fn apply_and_wait(program: Program) {
-    let Some(program) = program.require() else { return };
-    let Some(keelson) = ControlPlane::start() else { return };
+    let program = program.require();
+    let keelson = ControlPlane::start();
     let kubectl = Kubectl::new(&program, &keelson.access());
     for round in 0..number("KEELSON_TEST_ROUNDS", 3) {
         let (plural, group) = (format!("toy{round}s"), format!("group{}.example.com", round / 50));
@@ -37,11 +37,13 @@ fn apply_and_wait(program: Program) {
 }
 
 #[test]
+#[ignore = "stage kubernetes"]
 fn apply_and_wait_pass_with_kubectl_1_25() {
     apply_and_wait(Program::Kubectl125);
 }
 
 #[test]
+#[ignore = "stage kubernetes"]
 fn apply_and_wait_pass_with_kubectl_1_29() {
     apply_and_wait(Program::Kubectl129);
 }

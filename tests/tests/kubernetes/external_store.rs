@@ -11,14 +11,14 @@ use keelson_tests::control_plane::ControlPlane;
 use keelson_tests::kubectl::Kubectl;
 use keelson_tests::kubernetes::RealApiServer;
 use keelson_tests::peers::Program;
+use keelson_tests::recording::Recording;
 use serde_json::json;
 
 use super::World;
 
-async fn etcd(size: usize) -> Option<Cluster> {
-    Program::Etcd.require()?;
+async fn etcd(size: usize) -> Cluster {
     let options = Options::new(Kind::Etcd, size).quick().flag("--unsafe-no-fsync");
-    Some(Cluster::start(options).await.expect("etcd starts"))
+    Cluster::start(options).await.expect("etcd starts")
 }
 
 fn client(cluster: &Cluster) -> Remote {
@@ -38,7 +38,7 @@ async fn compacted(store: &Remote, revision: u64) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn watches_and_writes_go_on_when_a_member_of_etcd_dies() {
-    let Some(mut cluster) = etcd(3).await else { return };
+    let mut cluster = etcd(3).await;
     let store = Arc::new(client(&cluster));
     let monitored = Arc::clone(&store);
     tokio::spawn(async move { monitored.monitor(&World).await });
@@ -64,8 +64,9 @@ async fn watches_and_writes_go_on_when_a_member_of_etcd_dies() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "stage kubernetes"]
 async fn compaction_takes_turns_with_a_real_kube_apiserver() {
-    let Some(real) = RealApiServer::start(&["--etcd-compaction-interval=1s"]) else { return };
+    let real = RealApiServer::start(&["--etcd-compaction-interval=1s"]);
     let store = Remote::new(&[real.etcd_url().to_owned()]).unwrap();
     compacted(&store, 1).await;
     let mut ours = Compactor::new(store.clone());
@@ -83,10 +84,60 @@ async fn compaction_takes_turns_with_a_real_kube_apiserver() {
     compacted(&store, revision).await;
 }
 
+/// The first announcements of a compactor: their revisions, and the revisions that they name.
+const ROUNDS: Recording = Recording("compactions");
+const ROUND_KEY: &str = "compact_rev_key";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "stage kubernetes"]
+async fn compactions_are_announced_as_by_a_real_kube_apiserver() {
+    // Long enough to read the first announcement before it is compacted.
+    let real = RealApiServer::start(&["--etcd-compaction-interval=20s"]);
+    let store = Remote::new(&[real.etcd_url().to_owned()]).unwrap();
+    let mut watch = store.watch(Keys::Prefix(ROUND_KEY.to_owned()), 1).await.unwrap();
+    let mut rounds = Vec::new();
+    while rounds.len() < 3 {
+        let event = tokio::time::timeout(READY_WAIT, watch.changes.next()).await.expect("a round");
+        if let StoreEvent::Change(change) = event.unwrap().unwrap() {
+            rounds.push(announcement(&store, change.revision).await);
+        }
+    }
+    ROUNDS.offer(&rounds);
+    assert_rounds(rounds).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn compactions_are_announced_as_recorded() {
+    assert_rounds(ROUNDS.read()).await;
+}
+
+async fn announcement(store: &Remote, revision: u64) -> (u64, String) {
+    let found = store.read(ROUND_KEY, At::Exactly(revision)).await.unwrap().found.unwrap();
+    (revision, String::from_utf8_lossy(&found.value).into_owned())
+}
+
+/// Runs our rounds at the revisions of upstream's.
+async fn assert_rounds(rounds: Vec<(u64, String)>) {
+    assert_eq!(rounds.len(), 3);
+    let cluster = etcd(1).await;
+    let store = client(&cluster);
+    let (mut ours, mut newest) = (Compactor::new(store.clone()), 1);
+    for round in rounds {
+        for revision in newest + 1..round.0 {
+            store.put(&format!("/{revision}"), 0, "".into()).await.unwrap();
+        }
+        newest = round.0;
+        let target = ours.round().await.unwrap();
+        assert_eq!(announcement(&store, newest).await, round);
+        assert_eq!(target.unwrap_or(0).to_string(), round.1);
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_program_compacts_its_stores_and_keeps_events_apart() {
-    let Some(kubectl) = Program::Kubectl.require() else { return };
-    let (Some(main), Some(events)) = (etcd(1).await, etcd(1).await) else { return };
+    let kubectl = Program::Kubectl.require();
+    let main = etcd(1).await;
+    let events = etcd(1).await;
     let flags = [
         format!("--etcd-servers={}", main.endpoints()),
         format!("--etcd-servers-overrides=/events#{}", events.endpoints()),
@@ -94,7 +145,7 @@ async fn the_program_compacts_its_stores_and_keeps_events_apart() {
         "--etcd-healthcheck-timeout=2m".to_owned(),
         "--etcd-readycheck-timeout=2m".to_owned(),
     ];
-    let Some(server) = ControlPlane::start_with_flags(&flags) else { return };
+    let server = ControlPlane::start_with_flags(&flags);
     let kubectl = Kubectl::new(&kubectl, &server.access());
     let about = json!({ "namespace": "default", "kind": "Pod", "name": "p" });
     let event =

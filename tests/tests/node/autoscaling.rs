@@ -34,7 +34,7 @@ fn a_busy_deployment_is_scaled_up() {
 }
 
 #[test]
-#[ignore = "needs the kubelet: tests/peers/build.sh kubelet"]
+#[ignore = "stage kubelet"]
 fn a_busy_deployment_is_scaled_up_on_a_kubelet() {
     own_world(|| scales_a_busy_deployment(&Cluster::foreign_unrecorded(Agent::Kubelet)));
 }

@@ -21,7 +21,7 @@ const SINGLES: usize = 5;
 const SETTLING: Duration = Duration::from_secs(15);
 
 #[test]
-#[ignore = "a measurement"]
+#[ignore = "no stage: bench/node.sh runs it"]
 fn keelson() {
     own_world(|| {
         let cluster = Cluster::apart(&[]);
@@ -30,7 +30,7 @@ fn keelson() {
 }
 
 #[test]
-#[ignore = "a measurement"]
+#[ignore = "no stage: bench/node.sh runs it"]
 fn kubelet() {
     own_world(|| {
         let cluster = Cluster::foreign_unrecorded(Agent::Kubelet);

@@ -13,8 +13,8 @@ use rcgen::{CertificateParams, DnType, Issuer, KeyPair};
 use sha2::{Digest as _, Sha256};
 
 use crate::harness::{
-    ADDRESS, Api, BUSYBOX, Image, Process, has_condition, keelson, output, own_world, program, registry, sh,
-    tools, until,
+    ADDRESS, Api, BUSYBOX, Image, Process, has_condition, keelson, output, own_world, registry, sh, tools,
+    until,
 };
 
 const SERVER_ADDRESS: &str = "192.0.2.20";
@@ -119,7 +119,7 @@ fn a_worker_joins_renews_its_certificates_while_it_runs_and_leaves() {
         let mut worker = start_worker(&api, &["--hostname-override=w1"]);
         await_served(&worker);
         let as_node = |line: &str| {
-            let kubectl = program(Program::Kubectl);
+            let kubectl = Program::Kubectl.require();
             sh(&format!("{} --kubeconfig={CREDENTIALS}/kubeconfig {line} 2>&1 || true", kubectl.display()))
         };
         assert!(as_node("get secrets -n kube-system").contains("Forbidden"));
@@ -165,7 +165,7 @@ fn a_worker_joins_renews_its_certificates_while_it_runs_and_leaves() {
 
 /// The output of kubectl as the administrator.
 fn kubectl(line: &str) -> String {
-    sh(&format!("{} --kubeconfig={CERTIFICATES}/admin.conf {line}", program(Program::Kubectl).display()))
+    sh(&format!("{} --kubeconfig={CERTIFICATES}/admin.conf {line}", Program::Kubectl.require().display()))
 }
 
 #[test]
@@ -213,9 +213,10 @@ fn a_joined_worker_serves_a_deployment_and_has_no_more_than_its_rights() {
         shows("cat /var/log/followed", "ended");
         shows(&logs, "Forbidden");
 
-        output(keelson().args(["leave", "w1", "--force", "--timeout=0", DATA_DIR])).unwrap();
+        // The token goes first, or the running worker could join again with it.
         output(keelson().args(["token", "delete", fs::read_to_string(TOKEN).unwrap().trim(), DATA_DIR]))
             .unwrap();
+        output(keelson().args(["leave", "w1", "--force", "--timeout=0", DATA_DIR])).unwrap();
         worker.await_line("certificate is revoked");
         assert!(api.find(NODE).is_none());
         worker.signal_and_wait(libc::SIGTERM);

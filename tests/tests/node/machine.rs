@@ -242,7 +242,7 @@ fn under_sudo_only_the_agent_is_root() {
             up
         };
         let kubectl = |arguments: &str| {
-            let mut command = Command::new(harness::program(keelson_tests::peers::Program::Kubectl));
+            let mut command = Command::new(keelson_tests::peers::Program::Kubectl.require());
             output(command.arg("--kubeconfig=/var/lib/jane/.kube/config").args(arguments.split(' ')))
         };
         let shows = |arguments: &str, expected: &str| {

@@ -8,8 +8,8 @@ use keelson_tests::peers::Program;
 use serde_json::{Value, json};
 
 use crate::harness::{
-    self, ADDRESS, BUSYBOX, Cluster, NODE, Namespace, Part, Process, WAIT, items, output, pod, program, sh,
-    text, until,
+    self, ADDRESS, BUSYBOX, Cluster, NODE, Namespace, Part, Process, WAIT, items, output, pod, sh, text,
+    until,
 };
 
 /// A shell in a scratch folder whose `k` is one kubectl in one namespace.
@@ -20,7 +20,7 @@ struct Shell {
 
 impl Shell {
     fn new(namespace: &Namespace<'_>, kubectl: Program, flags: &str) -> Shell {
-        let (kubectl, kubeconfig) = (program(kubectl), namespace.cluster.kubeconfig());
+        let (kubectl, kubeconfig) = (kubectl.require(), namespace.cluster.kubeconfig());
         let kubectl = format!(
             "{} --kubeconfig={} -n {} {flags}",
             kubectl.display(),
@@ -88,6 +88,7 @@ fn use_streams(shell: &Shell) {
 }
 
 #[test]
+#[ignore = "stage kubelet"]
 fn each_kubectl_runs_commands_attaches_copies_and_forwards_ports() {
     let namespace = harness::shared().namespace();
     namespace.run(&echoing_pod());
@@ -95,6 +96,13 @@ fn each_kubectl_runs_commands_attaches_copies_and_forwards_ports() {
     for kubectl in [Program::Kubectl, Program::Kubectl129, Program::Kubectl125] {
         use_streams(&Shell::new(&namespace, kubectl, ""));
     }
+}
+
+#[test]
+fn kubectl_reports_a_missing_program_and_debugs_a_container() {
+    let namespace = harness::shared().namespace();
+    namespace.run(&echoing_pod());
+    namespace.logs_until("echo", "up");
     let missing = namespace.try_kubectl("exec echo -- /no/such/program").unwrap_err();
     assert!(
         missing.contains("/no/such/program") && missing.contains("no such file or directory"),
@@ -335,14 +343,36 @@ fn trap_06_a_follower_gets_fifty_megabytes_of_rotated_files_once() {
     });
 }
 
+/// Uses the streams through `server`, with a node that declares that it speaks WebSocket and with one that does not.
+fn use_streams_with_either_translator(cluster: &Cluster, namespace: &Namespace, server: &str) {
+    for features in [json!(["ExtendWebSocketsToKubelet"]), Value::Null] {
+        cluster.api.patch(
+            &format!("/api/v1/nodes/{NODE}/status"),
+            &json!({"status": {"declaredFeatures": features}}),
+        );
+        use_streams(&Shell::new(namespace, Program::Kubectl, server));
+    }
+}
+
 #[test]
+fn streams_work_whether_the_api_server_or_the_node_translates() {
+    harness::own_world(|| {
+        let cluster = Cluster::up(&[]);
+        let namespace = cluster.namespace();
+        namespace.run(&echoing_pod());
+        use_streams_with_either_translator(&cluster, &namespace, "");
+    });
+}
+
+#[test]
+#[ignore = "stage kubelet"]
 fn streams_work_whichever_of_two_api_servers_and_the_node_translates() {
     harness::own_world(|| {
         let cluster = Cluster::up(&[]);
         let namespace = cluster.namespace();
         namespace.run(&echoing_pod());
         let pki = cluster.kubeconfig().parent().expect("a folder").to_owned();
-        let mut command = Command::new(program(Program::KubeApiserver));
+        let mut command = Command::new(Program::KubeApiserver.require());
         command.arg(format!("--etcd-servers=unix://{}", pki.with_file_name("store.sock").display()));
         command.current_dir(&pki).args([
             "--secure-port=7443",
@@ -367,15 +397,7 @@ fn streams_work_whichever_of_two_api_servers_and_the_node_translates() {
                 .try_kubectl(&format!("{real} logs echo"))
                 .and_then(|log| if log == "up" { Ok(()) } else { Err(log) })
         });
-        let node = format!("/api/v1/nodes/{NODE}");
-        for features in [json!(["ExtendWebSocketsToKubelet"]), Value::Null] {
-            for server in ["", real] {
-                cluster
-                    .api
-                    .patch(&format!("{node}/status"), &json!({"status": {"declaredFeatures": features}}));
-                use_streams(&Shell::new(&namespace, Program::Kubectl, server));
-            }
-        }
+        use_streams_with_either_translator(&cluster, &namespace, real);
     });
 }
 

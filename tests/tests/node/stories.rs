@@ -5,9 +5,7 @@ use std::fs;
 use keelson_tests::peers::Program;
 use serde_json::{Value, json};
 
-use crate::harness::{
-    self, ADDRESS, BUSYBOX, Image, NODE, Namespace, pod, program, registry, shared, text, until,
-};
+use crate::harness::{self, ADDRESS, BUSYBOX, Image, NODE, Namespace, pod, registry, shared, text, until};
 
 /// A pod with the label `app=web` that answers on port 8080 with its name.
 fn web(name: &str) -> Value {
@@ -210,7 +208,7 @@ fn story_16_a_pod_reaches_the_api_with_the_rights_of_its_account() {
     let namespace = shared().namespace();
     // kubectl is a static program, and the only client here that checks certificates.
     let mut pod = pod("asker", "exec idle");
-    pod["spec"]["volumes"] = json!([{"name": "kubectl", "hostPath": {"path": program(Program::Kubectl)}}]);
+    pod["spec"]["volumes"] = json!([{"name": "kubectl", "hostPath": {"path": Program::Kubectl.require()}}]);
     pod["spec"]["containers"][0]["volumeMounts"] =
         json!([{"name": "kubectl", "mountPath": "/bin/kubectl", "readOnly": true}]);
     run(&namespace, &pod);

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use keelson_tests::peers::Program;
 use serde_json::{Value, json};
 
-use crate::harness::{self, Cluster, NODE, Namespace, Part, pod, program, sh, text, until};
+use crate::harness::{self, Cluster, NODE, Namespace, Part, pod, sh, text, until};
 
 /// Adds a volume to a pod, and a mount of it at `/<name>` to its first container. `mount` has further fields of that.
 fn add_volume(pod: &mut Value, name: &str, mut source: Value, mut mount: Value) {
@@ -168,7 +168,7 @@ fn a_user_without_privileges_reaches_its_volumes_by_fs_group_and_the_api_by_its_
             json!({"subPathExpr": "of/$(POD)"}),
         ),
         ("secret", json!({"secret": {"secretName": "secret", "defaultMode": 0o400}}), json!({})),
-        ("kubectl", json!({"hostPath": {"path": program(Program::Kubectl)}}), json!({"readOnly": true})),
+        ("kubectl", json!({"hostPath": {"path": Program::Kubectl.require()}}), json!({"readOnly": true})),
     ] {
         add_volume(&mut pod, name, source, mount);
     }

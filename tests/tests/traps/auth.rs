@@ -53,7 +53,7 @@ const DENIED: &str = "etcdserver: permission denied";
 
 #[tokio::test]
 async fn every_request_needs_a_user_and_the_right() {
-    alone_with(Feature::Auth, async |client| {
+    alone(async |client| {
         let Secured { client, root, alice } = secured(client).await;
         refused(range(&client, key("open")).await, Code::InvalidArgument, "etcdserver: user name is empty");
         let bad = client.kv().range(with("nonsense.1", key("open"))).await;
@@ -79,7 +79,7 @@ async fn every_request_needs_a_user_and_the_right() {
 #[tokio::test]
 async fn the_right_to_one_key_is_no_right_to_watch_from_it() {
     // GHSA-xg4h-6gfc-h4m8: a range end of one zero byte was taken for a single key.
-    alone_with(Feature::Auth, async |client| {
+    alone(async |client| {
         let Secured { client, alice, .. } = secured(client).await;
         for range_end in [&b"\0"[..], b"z"] {
             let create = pb::WatchCreateRequest {
@@ -117,7 +117,7 @@ async fn watch_first(client: &Client, token: &str, create: pb::WatchCreateReques
 
 #[tokio::test]
 async fn a_watch_without_login_is_cancelled_with_the_reason() {
-    alone_with(Feature::Auth, async |client| {
+    alone(async |client| {
         let Secured { client, .. } = secured(client).await;
         let mut watch = Watch::open(&client, everything()).await;
         let super::watches::WatchItem::Created(response) = watch.next().await else { panic!("an answer") };
@@ -133,7 +133,7 @@ async fn a_watch_without_login_is_cancelled_with_the_reason() {
 
 #[tokio::test]
 async fn a_lost_permission_counts_at_once() {
-    alone_with(Feature::Auth, async |client| {
+    alone(async |client| {
         let Secured { client, root, alice } = secured(client).await;
         let revoke = pb::AuthRoleRevokePermissionRequest {
             role: "some".to_owned(),
@@ -148,7 +148,7 @@ async fn a_lost_permission_counts_at_once() {
 
 #[tokio::test]
 async fn turning_authentication_on_needs_root() {
-    alone_with(Feature::Auth, async |client| {
+    alone(async |client| {
         let enable = async || client.auth().auth_enable(pb::AuthEnableRequest {}).await;
         refused(enable().await, Code::FailedPrecondition, "etcdserver: root user does not exist");
         let user = pb::AuthUserAddRequest {
@@ -166,12 +166,9 @@ async fn turning_authentication_on_needs_root() {
 
 #[tokio::test]
 async fn a_restart_keeps_users_and_rights_and_may_forget_tokens() {
-    for kind in Kind::each(&[]) {
+    for kind in Kind::each() {
         let options = Options::new(kind, 1).quick().flag("--log-level=error");
         let mut cluster = Cluster::start(options).await.expect("the server starts");
-        if lacks(&cluster, Feature::Auth).await {
-            continue;
-        }
         let Secured { client, alice, .. } = secured(Client::lazy(&cluster.member(0).client_url())).await;
         cluster.member_mut(0).kill();
         cluster.member_mut(0).start().unwrap();
@@ -208,7 +205,7 @@ async fn signed_tokens_count_until_users_change_and_survive_restarts() {
     const OLD: &str = "etcdserver: revision of auth store is old";
     let (_folder, flag) = signing_key();
     let mut of_others: Vec<String> = Vec::new();
-    for kind in Kind::each(&[]) {
+    for kind in Kind::each() {
         let options =
             Options::new(kind, 1).quick().flag("--log-level=error").flag(&flag).flag("--bcrypt-cost=4");
         let mut cluster = Cluster::start(options).await.expect("the server starts");
@@ -279,7 +276,7 @@ async fn a_simple_token_counts_on_every_member_at_once_and_ends_with_the_passwor
 
 #[tokio::test]
 async fn the_lease_of_others_cannot_be_kept_revoked_or_looked_into() {
-    alone_with(Feature::Auth, async |client| {
+    alone(async |client| {
         let Secured { client, root, alice } = secured(client).await;
         client.lease().lease_grant(with(&root, pb::LeaseGrantRequest { id: 7, ttl: 600 })).await.unwrap();
         let attach = pb::PutRequest { key: "other".into(), lease: 7, ..Default::default() };
@@ -309,7 +306,7 @@ async fn the_lease_of_others_cannot_be_kept_revoked_or_looked_into() {
 /// etcd answers some of these writes with `revision of auth store is old`, and its client repeats them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_write_overtaken_by_a_change_of_roles_is_judged_anew() {
-    let Some(kind) = Kind::keelson_only(&[]) else { return };
+    let kind = Kind::Keelson;
     let cluster = Cluster::start(options(kind, 1).flag("--bcrypt-cost=4")).await.expect("the server starts");
     let Secured { client, root, alice } = secured(Client::lazy(&cluster.member(0).client_url())).await;
     let written = Arc::new(AtomicUsize::new(0));
@@ -343,7 +340,7 @@ async fn a_write_overtaken_by_a_change_of_roles_is_judged_anew() {
 
 #[tokio::test]
 async fn of_several_permissions_of_one_key_the_first_is_changed() {
-    alone_with(Feature::Auth, async |client| {
+    alone(async |client| {
         let mut auth = client.auth();
         auth.role_add(pb::AuthRoleAddRequest { name: "r".to_owned() }).await.unwrap();
         for (end, perm_type) in [("", 0), ("b", 0), ("c", 0), ("b", 1), ("", 2)] {

@@ -196,7 +196,7 @@ async fn transcript(cluster: &Cluster) -> Vec<String> {
 #[tokio::test]
 async fn the_gateway_answers_as_etcds_does() {
     let mut first: Option<Vec<String>> = None;
-    for kind in Kind::each(&[]) {
+    for kind in Kind::each() {
         let cluster = Cluster::start(options(kind, 1).flag("--bcrypt-cost=4")).await;
         let cluster = cluster.expect("the server starts");
         // The version of the cluster shows in the status, and is settled some time after the start.

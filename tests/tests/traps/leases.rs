@@ -50,7 +50,7 @@ async fn unknown_leases_have_no_time_left_and_that_is_no_error() {
 
 #[tokio::test]
 async fn the_smallest_ttl_follows_from_the_election_timeout() {
-    for kind in Kind::each(&[]) {
+    for kind in Kind::each() {
         // etcd's defaults: 1.5 times the election timeout, rounded up to seconds.
         let cluster =
             Cluster::start(Options::new(kind, 1).flag("--log-level=error")).await.expect("the server starts");

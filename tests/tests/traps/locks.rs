@@ -28,7 +28,7 @@ async fn in_line(client: &Client, sessions: i64) {
 
 #[tokio::test]
 async fn a_lock_goes_to_whoever_came_first_and_then_to_the_next() {
-    alone_with(Feature::Locks, async |client| {
+    alone(async |client| {
         let mut lock = LockClient::new(client.channel());
         let (one, two) = (lease(&client).await, lease(&client).await);
         let request = |lease| LockRequest { name: "n".into(), lease };
@@ -50,7 +50,7 @@ async fn a_lock_goes_to_whoever_came_first_and_then_to_the_next() {
 
 #[tokio::test]
 async fn who_gives_up_waiting_leaves_the_line() {
-    alone_with(Feature::Locks, async |client| {
+    alone(async |client| {
         let mut lock = LockClient::new(client.channel());
         let one = lease(&client).await;
         let held = lock.lock(LockRequest { name: "n".into(), lease: one }).await.unwrap().into_inner();
@@ -69,7 +69,7 @@ async fn who_gives_up_waiting_leaves_the_line() {
 
 #[tokio::test]
 async fn a_session_of_the_servers_own_lives_for_a_minute() {
-    alone_with(Feature::Locks, async |client| {
+    alone(async |client| {
         let mut lock = LockClient::new(client.channel());
         lock.lock(LockRequest { name: "n".into(), lease: 0 }).await.unwrap();
         let kv = range(&client, everything_below("n/", "n0")).await.unwrap().kvs.pop().unwrap();
@@ -91,7 +91,7 @@ async fn a_session_of_the_servers_own_lives_for_a_minute() {
 
 #[tokio::test]
 async fn a_revoked_session_loses_its_place() {
-    alone_with(Feature::Locks, async |client| {
+    alone(async |client| {
         let mut lock = LockClient::new(client.channel());
         let (one, two) = (lease(&client).await, lease(&client).await);
         let held = lock.lock(LockRequest { name: "n".into(), lease: one }).await.unwrap().into_inner();
@@ -108,7 +108,7 @@ async fn a_revoked_session_loses_its_place() {
 
 #[tokio::test]
 async fn a_leader_is_followed_by_the_next_and_observers_see_it() {
-    alone_with(Feature::Locks, async |client| {
+    alone(async |client| {
         let mut election = ElectionClient::new(client.channel());
         let name = || LeaderRequest { name: "n".into() };
         refused(election.leader(name()).await, Code::Unknown, "election: no leader");
@@ -154,7 +154,7 @@ async fn a_leader_is_followed_by_the_next_and_observers_see_it() {
 
 #[tokio::test]
 async fn a_leader_has_to_be_named_to_proclaim_and_to_resign() {
-    alone_with(Feature::Locks, async |client| {
+    alone(async |client| {
         let mut election = ElectionClient::new(client.channel());
         let missing = "\"leader\" field must be provided";
         refused(election.proclaim(ProclaimRequest::default()).await, Code::Unknown, missing);

@@ -117,7 +117,7 @@ async fn work(client: &Client) -> impl Sized {
 #[tokio::test]
 async fn metrics_have_etcds_names_types_labels_and_move_with_the_same_work() {
     let mut etcd: Option<BTreeMap<String, Family>> = None;
-    for kind in Kind::each(&[]) {
+    for kind in Kind::each() {
         let options = Options::new(kind, 1).quick().flag("--log-level=error").flag("--metrics=extensive");
         let cluster = Cluster::start(options).await.expect("the server starts");
         let client = Client::for_streams(&cluster.member(0).client_url());

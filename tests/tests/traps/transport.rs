@@ -153,7 +153,7 @@ async fn a_reader_that_stalls_in_any_large_call_of_the_store_delays_no_other() {
 
 #[tokio::test]
 async fn a_response_under_way_is_delivered_at_a_stop() {
-    let Some(kind) = Kind::keelson_only(&[]) else { return };
+    let kind = Kind::Keelson;
     let cluster = Cluster::start(options(kind, 1)).await.unwrap();
     fill(&cluster, 20).await;
     let socket = tokio::net::TcpSocket::new_v4().unwrap();

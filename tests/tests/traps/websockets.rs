@@ -165,7 +165,7 @@ async fn refusals(cluster: &Cluster) -> Vec<String> {
 #[tokio::test]
 async fn streams_of_the_gateway_work_over_websockets_as_etcds_do() {
     let mut first: Option<Vec<String>> = None;
-    for kind in Kind::each(&[]) {
+    for kind in Kind::each() {
         let cluster = Cluster::start(options(kind, 1).flag("--bcrypt-cost=4")).await;
         let cluster = cluster.expect("the server starts");
         let found =

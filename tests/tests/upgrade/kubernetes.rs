@@ -9,8 +9,8 @@ use keelson_tests::network;
 use keelson_tests::peers::Program;
 use serde_json::json;
 
-use crate::fixture::Fixture;
-use crate::{earlier_levels, new_program, old_program, upgrade};
+use crate::upgrade::fixture::Fixture;
+use crate::upgrade::{earlier_levels, new_program, old_program, upgrade};
 
 struct Cluster {
     plane: ControlPlane,
@@ -22,7 +22,7 @@ impl Cluster {
         let plane = ControlPlane::start_on(program, Beside::Defaults, |data| {
             fixture.inspect(|fixture| fixture.copy_to(data));
         });
-        let kubectl = Kubectl::new(&Program::Kubectl.find().expect("kubectl"), &plane.access());
+        let kubectl = Kubectl::new(&Program::Kubectl.require(), &plane.access());
         Cluster { plane, kubectl }
     }
 
@@ -72,7 +72,7 @@ fn open(level: u8) -> Cluster {
 
 #[test]
 fn a_cluster_of_an_earlier_level_responds_the_same_and_is_upgraded() {
-    let Some(()) = Program::Kubectl.require().and_then(|_| network::isolate()) else { return };
+    let Some(()) = network::isolate() else { return };
     for level in earlier_levels() {
         if switch("KEELSON_TEST_RECORD") {
             record(level);
@@ -87,9 +87,9 @@ fn a_cluster_of_an_earlier_level_responds_the_same_and_is_upgraded() {
 }
 
 #[test]
-#[ignore = "needs the earlier programs"]
+#[ignore = "stage rollback"]
 fn the_old_program_opens_the_cluster_again() {
-    let Some(()) = Program::Kubectl.require().and_then(|_| network::isolate()) else { return };
+    let Some(()) = network::isolate() else { return };
     for level in earlier_levels() {
         let mut cluster = open(level);
         for (name, program) in [("new", old_program(level)), ("old-again", new_program())] {

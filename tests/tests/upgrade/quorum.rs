@@ -17,7 +17,7 @@ use keelson_tests::environment::number;
 use keelson_tests::random::Random;
 use tokio::task::JoinSet;
 
-use crate::{assert_too_old, earlier_levels, new_program, old_program, restart_as, upgrade};
+use crate::upgrade::{assert_too_old, earlier_levels, new_program, old_program, restart_as, upgrade};
 
 async fn start(options: Options, programs: [PathBuf; 3]) -> Cluster {
     let mut cluster = Cluster::prepare(options).expect("a folder");
@@ -34,7 +34,7 @@ async fn replace_program(cluster: &mut Cluster, member: usize, program: PathBuf)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs the earlier programs"]
+#[ignore = "stage rollback"]
 async fn a_mixed_quorum_killed_under_load_loses_nothing_forward_and_back() {
     let (seed, kills) = (number("KEELSON_CRASH_SEED", 1), number("KEELSON_UPGRADE_KILLS", 2));
     for level in earlier_levels() {
@@ -68,7 +68,7 @@ async fn a_mixed_quorum_killed_under_load_loses_nothing_forward_and_back() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs the earlier programs"]
+#[ignore = "stage rollback"]
 async fn the_level_waits_for_every_member_and_then_stops_an_old_one() {
     for level in earlier_levels() {
         let programs = [new_program(), new_program(), new_program()];

@@ -8,8 +8,8 @@ use keelson_tests::cluster::{Cluster, Kind, Options, READY_WAIT};
 use keelson_tests::environment::switch;
 use keelson_tests::seen::{LEASES, await_locked, login, look, with_token, write, write_more};
 
-use crate::fixture::Fixture;
-use crate::{assert_too_old, earlier_levels, new_program, old_program, restart_as, upgrade};
+use crate::upgrade::fixture::Fixture;
+use crate::upgrade::{assert_too_old, earlier_levels, new_program, old_program, restart_as, upgrade};
 
 struct Store {
     cluster: Cluster,
@@ -113,7 +113,7 @@ async fn a_store_of_an_earlier_level_responds_the_same_and_is_upgraded() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs the earlier programs"]
+#[ignore = "stage rollback"]
 async fn the_old_program_opens_the_store_again_until_the_upgrade_is_finished() {
     for level in earlier_levels() {
         let mut store = open(level).await;

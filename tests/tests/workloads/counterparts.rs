@@ -11,7 +11,7 @@ use keelson_tests::network;
 use keelson_tests::peers::Program;
 use serde_json::{Value, json};
 
-use crate::{
+use crate::workloads::{
     await_nodes, await_that, cluster, cluster_with, deployment, items, placement, text, volumes, workload,
 };
 
@@ -64,12 +64,10 @@ fn rolls_out(kubectl: &Kubectl) {
 }
 
 #[test]
+#[ignore = "stage kubernetes"]
 fn the_real_components_take_the_places_of_ours_and_give_them_back() {
-    let (Some(manager), Some(scheduler)) =
-        (Program::KubeControllerManager.require(), Program::KubeScheduler.require())
-    else {
-        return;
-    };
+    let manager = Program::KubeControllerManager.require();
+    let scheduler = Program::KubeScheduler.require();
     let Some((_server, kubectl)) = cluster(3) else { return };
     assert_eq!(kubectl.create(&deployment(json!({ "replicas": 3 }))), "deployment.apps/kubia created");
     rolls_out(&kubectl);
@@ -103,19 +101,17 @@ fn the_real_components_take_the_places_of_ours_and_give_them_back() {
     // Pods that are ending count no more, and are still there.
     await_that("five new pods and no others", || {
         let pods = kubectl.json("get pods --selector=app=kubia");
-        items(&pods).iter().map(crate::image).eq(["kubia:3"; 5])
+        items(&pods).iter().map(crate::workloads::image).eq(["kubia:3"; 5])
     });
 }
 
 /// The stories of volumes hold with upstream's scheduler and controllers too, so their texts are upstream's. Only the
 /// provisioner is ours.
 #[test]
+#[ignore = "stage kubernetes"]
 fn the_real_components_bind_volumes_as_ours_do() {
-    let (Some(manager), Some(scheduler)) =
-        (Program::KubeControllerManager.require(), Program::KubeScheduler.require())
-    else {
-        return;
-    };
+    let manager = Program::KubeControllerManager.require();
+    let scheduler = Program::KubeScheduler.require();
     let Some((_server, kubectl)) = cluster(3) else { return };
     let start = |program: &Path, name: &str, own: &[&str]| {
         let port = format!("--secure-port={}", free_port());
@@ -139,8 +135,9 @@ fn the_real_components_bind_volumes_as_ours_do() {
 
 /// The stories of placement hold with upstream's scheduler too, so their nodes, victims and texts are upstream's.
 #[test]
+#[ignore = "stage kubernetes"]
 fn the_real_scheduler_places_and_preempts_as_ours_does() {
-    let Some(scheduler) = Program::KubeScheduler.require() else { return };
+    let scheduler = Program::KubeScheduler.require();
     let Some((_server, kubectl)) = cluster_with(3, &["--disable-scheduler".to_owned()]) else { return };
     let _real = real_scheduler(&scheduler, &kubectl);
     await_nodes(&kubectl, 3);
@@ -152,17 +149,17 @@ fn the_real_scheduler_places_and_preempts_as_ours_does() {
 
 /// The scheduler is the user `system:kube-scheduler` here, with the rights that upstream gives that user.
 #[test]
+#[ignore = "stage kubernetes"]
 fn ours_run_on_a_real_api_server() {
-    let (Some(program), Some(keelson)) = (Program::Kubectl.require(), Program::Keelson.require()) else {
-        return;
-    };
+    let program = Program::Kubectl.require();
+    let keelson = Program::Keelson.require();
     if network::isolate().is_none() {
         return;
     }
     let tokens = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(&tokens, "scheduler-token,system:kube-scheduler,scheduler\n").expect("a token");
     let flag = format!("--token-auth-file={}", tokens.path().display());
-    let Some(real) = RealApiServer::start(&[&flag]) else { return };
+    let real = RealApiServer::start(&[&flag]);
     let [kubectl, scheduler] = [(); 2].map(|()| Kubectl::new(&program, &real.access()));
     scheduler.run("config set-credentials scheduler --token=scheduler-token");
     scheduler.run("config set-context here --user=scheduler");

@@ -9,8 +9,8 @@ use keelson_tests::cluster::READY_WAIT;
 use keelson_tests::kubectl::Kubectl;
 use serde_json::{Value, json};
 
-use crate::observed::lines_of;
-use crate::{cluster, items, text};
+use crate::workloads::observed::lines_of;
+use crate::workloads::{cluster, items, text};
 
 const KILLS: usize = 3;
 /// The acknowledged writes before each kill.

@@ -3,8 +3,8 @@
 use keelson_tests::kubectl::Kubectl;
 use serde_json::{Value, json};
 
-use crate::statefulsets::{await_observed, set_image};
-use crate::{await_nodes, await_that, cluster, image, items, text, workload};
+use crate::workloads::statefulsets::{await_observed, set_image};
+use crate::workloads::{await_nodes, await_that, cluster, image, items, text, workload};
 
 const SET: &str = "daemonset/kubia";
 

@@ -3,8 +3,8 @@
 use keelson_tests::kubectl::Kubectl;
 use serde_json::{Value, json};
 
-use crate::observed::{Observed, Promise};
-use crate::{await_that, cluster, deployment, image, items, text};
+use crate::workloads::observed::{Observed, Promise};
+use crate::workloads::{await_that, cluster, deployment, image, items, text};
 
 const CREATED: &str = "deployment.apps/kubia created";
 const ROLLED_OUT: &str = "deployment \"kubia\" successfully rolled out";

@@ -13,7 +13,7 @@ use keelson_tests::kubectl::Kubectl;
 use keelson_tests::network;
 use keelson_tests::peers::Program;
 
-use crate::statefulsets::await_observed;
+use crate::workloads::statefulsets::await_observed;
 
 /// The identity of every pod, ReplicaSet and ControllerRevision, and the deletions that have begun.
 const OBJECTS: &str = "get pods,replicasets,controllerrevisions -n shop --no-headers \
@@ -37,8 +37,7 @@ fn import(keelson: &Path, release: &str, data: &Path) {
 
 #[test]
 fn imported_clusters_keep_their_pods_and_revisions() {
-    let programs = (Program::Keelson.require(), Program::Kubectl.require());
-    let (Some(keelson), Some(kubectl)) = programs else { return };
+    let (keelson, kubectl) = (Program::Keelson.require(), Program::Kubectl.require());
     if network::isolate().is_none() {
         return;
     }

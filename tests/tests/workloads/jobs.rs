@@ -5,8 +5,8 @@ use keelson_tests::kubectl::Kubectl;
 use keelson_tests::peers::Program;
 use serde_json::{Value, json};
 
-use crate::observed::{Observed, Promise};
-use crate::{await_that, cluster, items, text};
+use crate::workloads::observed::{Observed, Promise};
+use crate::workloads::{await_that, cluster, items, text};
 
 /// The spec of a Job whose pods run a script.
 fn job_spec(mut spec: Value, restart_policy: &str, script: &str) -> Value {
@@ -61,7 +61,7 @@ fn failures_are_retried_in_place_or_end_the_job() {
 
 #[test]
 fn cron_jobs_of_both_versions_run_every_minute() {
-    let Some(program) = Program::Kubectl.require() else { return };
+    let program = Program::Kubectl.require();
     let flags = ["--runtime-config=batch/v1beta1=true".to_owned()];
     let Some(server) = ControlPlane::start_beside(Beside::All(1), &flags) else { return };
     let kubectl = Kubectl::new(&program, &server.access());

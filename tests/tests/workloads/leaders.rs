@@ -8,8 +8,8 @@ use keelson_tests::kubectl::Kubectl;
 use keelson_tests::peers::Program;
 use serde_json::json;
 
-use crate::observed::{Observed, Promise};
-use crate::{await_that, deployment, items, text};
+use crate::workloads::observed::{Observed, Promise};
+use crate::workloads::{await_that, deployment, items, text};
 
 /// Without a leader for so long, in milliseconds, the store elects another. Longer than a busy machine holds one up, since a write that
 /// is under way then may fail; the Leases take longer to end.
@@ -28,7 +28,7 @@ fn leader(kubectl: &Kubectl, access: &[Access], lease: &str) -> Option<usize> {
 
 #[test]
 fn a_rollout_goes_on_when_the_server_that_leads_it_dies() {
-    let Some(program) = Program::Kubectl.require() else { return };
+    let program = Program::Kubectl.require();
     let Some(mut quorum) = Quorum::start_with(3, ELECTION_MS, Beside::All(3)) else { return };
     let access = quorum.access();
     let clients: Vec<Kubectl> = access.iter().map(|access| Kubectl::new(&program, access)).collect();

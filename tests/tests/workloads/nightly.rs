@@ -17,8 +17,8 @@ use keelson_tests::kubectl::Kubectl;
 use keelson_tests::peers::Program;
 use serde_json::{Map, Value, json};
 
-use crate::counterparts::Component;
-use crate::{LOOK_PAUSE, items, text};
+use crate::workloads::counterparts::Component;
+use crate::workloads::{LOOK_PAUSE, items, text};
 
 const RECORDED: &str = include_str!("../../fixtures/kubernetes/cron-leaders.json");
 /// The length of a recorded leader's term.
@@ -74,15 +74,14 @@ fn lead(keelson: &Path, kubectl: &Kubectl, from: i64) -> Component {
 
 #[test]
 fn a_nightly_cron_job_gets_upstreams_jobs_over_both_changes_of_clock() {
-    let (Some(program), Some(keelson)) = (Program::Kubectl.require(), Program::Keelson.require()) else {
-        return;
-    };
+    let program = Program::Kubectl.require();
+    let keelson = Program::Keelson.require();
     // A certificate that is valid by the leaders' clocks too.
     let (folder, authority) = (tempfile::tempdir().unwrap(), Authority::new("nightly"));
     let pair = authority.issue(Subject::local("server")).write(folder.path(), "server");
     let flags = [("cert", pair.cert), ("private-key", pair.key)];
     let flags = flags.map(|(name, file)| format!("--tls-{name}-file={}", file.display()));
-    let Some(server) = ControlPlane::start_with_flags(&flags) else { return };
+    let server = ControlPlane::start_with_flags(&flags);
     let authority = write(folder.path(), "authority.pem", &authority.pem());
     let kubectl = Kubectl::new(&program, &Access { authority, ..server.access() });
     let mut compiler = Command::new("cc");

@@ -15,7 +15,7 @@ use keelson_tests::clock::Deadline;
 use keelson_tests::kubectl::Kubectl;
 use serde_json::Value;
 
-use crate::{image, text};
+use crate::workloads::{image, text};
 
 /// Longer than a hundred pods take on a busy machine, one after the other, also if their leader dies.
 const ROLLOUT_WAIT: Duration = Duration::from_secs(400);

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use keelson_tests::kubectl::Kubectl;
 use serde_json::{Value, json};
 
-use crate::{apply, await_nodes, await_that, cluster, cluster_with, deployment, items, text};
+use crate::workloads::{apply, await_nodes, await_that, cluster, cluster_with, deployment, items, text};
 
 pub(crate) const HOST: &str = "kubernetes.io/hostname";
 pub(crate) const ZONE: &str = "topology.kubernetes.io/zone";

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::{await_nodes, await_that, cluster, items, text};
+use crate::workloads::{await_nodes, await_that, cluster, items, text};
 
 /// A pod of one container.
 fn pod(name: &str, mut spec: Value) -> Value {

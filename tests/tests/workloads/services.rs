@@ -5,7 +5,7 @@ use std::process::Command;
 use keelson_tests::peers::Program;
 use serde_json::{Value, json};
 
-use crate::{await_that, cluster, text};
+use crate::workloads::{await_that, cluster, text};
 
 /// An address nobody has.
 const ADDRESS: &str = "10.244.200.1";
@@ -14,7 +14,7 @@ const ADDRESS: &str = "10.244.200.1";
 /// nothing makes it look again.
 #[test]
 fn endpoints_follow_a_pod_whose_readiness_changes_a_thousand_times() {
-    let Some(client) = Program::KubeGoClient.require() else { return };
+    let client = Program::KubeGoClient.require();
     let Some((_server, kubectl)) = cluster(0) else { return };
     // Nobody plays the pods of this node, so the test does.
     kubectl.create(&json!({ "apiVersion": "v1", "kind": "Node", "metadata": { "name": "silent" } }));

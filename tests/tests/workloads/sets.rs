@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use keelson_tests::kubectl::Kubectl;
 use serde_json::{Value, json};
 
-use crate::{await_that, cluster, image, items, text, workload};
+use crate::workloads::{await_that, cluster, image, items, text, workload};
 
 /// Names of the pods that pass.
 fn pods(kubectl: &Kubectl, passes: impl Fn(&Value) -> bool) -> BTreeSet<String> {

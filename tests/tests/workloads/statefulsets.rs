@@ -3,7 +3,7 @@
 use keelson_tests::kubectl::Kubectl;
 use serde_json::{Value, json};
 
-use crate::{cluster, items, text, workload};
+use crate::workloads::{cluster, items, text, workload};
 
 /// The image and readiness of each pod, in the order of their names.
 const PODS: &str =

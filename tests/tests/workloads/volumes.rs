@@ -3,7 +3,7 @@
 use keelson_tests::kubectl::Kubectl;
 use serde_json::{Value, json};
 
-use crate::{await_nodes, cluster, text};
+use crate::workloads::{await_nodes, cluster, text};
 
 /// A claim of 1 GiB; without a class the default applies.
 fn claim_spec(class: Option<&str>) -> Value {

@@ -7,12 +7,12 @@ use keelson_tests::kubectl::Kubectl;
 use keelson_tests::peers::Program;
 use serde_json::{Value, json};
 
-use crate::statefulsets::{await_observed, set_image};
-use crate::{await_nodes, await_that, cluster, deployment, items, text, workload};
+use crate::workloads::statefulsets::{await_observed, set_image};
+use crate::workloads::{await_nodes, await_that, cluster, deployment, items, text, workload};
 
 /// The exit code and both outputs of `keelson why`, which finds the cluster as kubectl does.
 fn run(kubectl: &Kubectl, arguments: &str) -> (i32, String) {
-    let output = Command::new(Program::Keelson.require().expect("the server is this program"))
+    let output = Command::new(Program::Keelson.require())
         .arg("why")
         .args(arguments.split_whitespace())
         .current_dir(kubectl.folder())
@@ -173,9 +173,8 @@ fn workloads_show_refusals_by_quota_and_their_pending_pods() {
 
 #[test]
 fn missing_schedulers_and_bad_questions_say_what_to_do() {
-    let (Some(program), Some(mut server)) = (Program::Kubectl.require(), ControlPlane::start()) else {
-        return;
-    };
+    let program = Program::Kubectl.require();
+    let mut server = ControlPlane::start();
     let kubectl = Kubectl::new(&program, &server.access());
     let status = json!({ "allocatable": { "cpu": "4", "pods": "10" } });
     kubectl.create(

@@ -157,8 +157,9 @@ mod tests {
         const O_DSYNC: u32 = 0o10000;
         let named = tempfile::NamedTempFile::new().unwrap();
         let mut file = RealFile::open(named.path(), OpenOptions::new().read(true).write(true)).unwrap();
-        // A file system without direct access is never polled.
-        let Some(synced) = &file.synced else { return };
+        let Some(synced) = &file.synced else {
+            return keelson_testkit::skip("TMPDIR on a file system with O_DIRECT");
+        };
         assert_eq!(rustix::fs::fcntl_getfl(synced).unwrap().bits() & OFlags::SYNC.bits(), O_DSYNC);
         // The other descriptors cannot write any more.
         file.cached = File::open(named.path()).unwrap();

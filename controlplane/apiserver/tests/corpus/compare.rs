@@ -12,7 +12,7 @@ use keelson_schema::Schema;
 use keelson_schema::codec::{self, Format};
 use serde_json::Value;
 
-use crate::exchange::Answer;
+use crate::corpus::exchange::Answer;
 
 /// The reason that explains most of a difference; earlier ones are looked for first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

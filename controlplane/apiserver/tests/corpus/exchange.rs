@@ -15,7 +15,7 @@ use std::process::{Command, Stdio};
 
 use serde::{Deserialize, Serialize};
 
-use crate::mask;
+use crate::corpus::mask;
 
 /// A request; the names are those that `kube-peer ask` reads.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

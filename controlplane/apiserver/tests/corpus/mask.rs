@@ -15,7 +15,7 @@ use keelson_schema::json::TypeMeta;
 use keelson_schema::{Object, Schema, Value};
 use regex::{Captures, Regex};
 
-use crate::exchange::Answer;
+use crate::corpus::exchange::Answer;
 
 /// Headers that tell of the run and not of the answer.
 const VOLATILE: [&str; 5] = [

@@ -12,8 +12,8 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
 
-use crate::exchange::{Answer, Request, Said};
-use crate::mask;
+use crate::corpus::exchange::{Answer, Request, Said};
+use crate::corpus::mask;
 
 pub(crate) struct Peer {
     process: Child,

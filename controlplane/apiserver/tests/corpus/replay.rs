@@ -20,9 +20,9 @@ use keelson_apiserver::server::{Ambient, Server, Sleep};
 use keelson_apiserver::store::memory::Memory;
 
 use crate::common;
-use crate::compare::{Difference, compare};
-use crate::exchange::{Answer, Exchange, Request, Said};
-use crate::mask;
+use crate::corpus::compare::{Difference, compare};
+use crate::corpus::exchange::{Answer, Exchange, Request, Said};
+use crate::corpus::mask;
 
 /// The day of the recordings: tables say how many years and days ago something was.
 const TODAY: &str = "2026-12-17";

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use crate::compare::Cause;
-use crate::exchange::Part;
-use crate::replay::Outcome;
+use crate::corpus::compare::Cause;
+use crate::corpus::exchange::Part;
+use crate::corpus::replay::Outcome;
 
 /// Counts of one resource and kind of request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -25,8 +25,8 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::task::yield_now;
 
-use super::clock::{Clock, settle};
 use super::{common, send_json};
+use crate::clock::{Clock, settle};
 
 const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 const API_SERVICES: &str = "/apis/apiregistration.k8s.io/v1/apiservices";

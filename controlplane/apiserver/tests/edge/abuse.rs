@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::clock::settle;
-use crate::loopback::Loopback;
+use crate::edge::loopback::Loopback;
 use http::Request;
 use keelson_apiserver::edge::Limits;
 use keelson_apiserver::store::memory::Memory;
@@ -23,7 +23,7 @@ async fn an_incomplete_request_is_cut_off() {
     for beginning in ["", "GET /version HTTP/1.1\r\nHost: x\r\nA: ", "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"] {
         let mut stream = loopback.stream().await;
         stream.write_all(beginning.as_bytes()).await.unwrap();
-        let is_closed = loopback.clock.pass_until(crate::raw::is_closed(&mut stream)).await;
+        let is_closed = loopback.clock.pass_until(crate::edge::raw::is_closed(&mut stream)).await;
         assert!(is_closed, "{beginning:?}");
     }
     assert_eq!(loopback.get("/version").await.0, 200);
@@ -34,21 +34,21 @@ async fn a_body_that_trickles_in_has_the_time_of_a_request() {
     let loopback = loopback(Limits { request_time: Duration::from_millis(300), ..Limits::default() }).await;
     let mut stream = loopback.stream().await;
     let head = "POST /api/v1/namespaces HTTP/1.1\r\nHost: x\r\nContent-Length: 1000\r\n\r\n{";
-    let answer = loopback.clock.pass_until(crate::raw::exchange(&mut stream, head)).await;
+    let answer = loopback.clock.pass_until(crate::edge::raw::exchange(&mut stream, head)).await;
     assert!(answer.starts_with("HTTP/1.1 504 Gateway Timeout\r\n"), "{answer}");
-    assert!(crate::raw::is_closed(&mut stream).await);
+    assert!(crate::edge::raw::is_closed(&mut stream).await);
 }
 
 #[tokio::test]
 async fn a_head_has_a_limit() {
     let loopback = loopback(Limits { head_bytes_max: 16 << 10, ..Limits::default() }).await;
     let head = format!("GET /version HTTP/1.1\r\nHost: x\r\nA: {}\r\n\r\n", "a".repeat(21 << 10));
-    let answer = crate::raw::exchange(&mut loopback.stream().await, &head).await;
+    let answer = crate::edge::raw::exchange(&mut loopback.stream().await, &head).await;
     assert!(answer.starts_with("HTTP/1.1 431 "), "{answer}");
     let mut sender = loopback.http2().await;
     let request =
         Request::get(format!("http://{}/version", loopback.address)).header("A", "a".repeat(20 << 10));
-    let answer = sender.send_request(request.body(crate::loopback::nothing()).unwrap()).await;
+    let answer = sender.send_request(request.body(crate::edge::loopback::nothing()).unwrap()).await;
     assert!(answer.as_ref().map_or(true, |answer| answer.status() == 431), "{answer:?}");
 }
 

@@ -19,8 +19,8 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_rustls::TlsAcceptor;
 
-use crate::loopback::Loopback;
-use crate::streams::agent;
+use crate::edge::loopback::Loopback;
+use crate::edge::streams::agent;
 
 const THINGS: &str = "/apis/example.org/v1/namespaces/n/things";
 
@@ -145,6 +145,6 @@ async fn redirects_are_forwarded_on_request() {
 async fn an_extension_server_may_answer_with_many_headers() {
     let server = server().await;
     let request = format!("GET {THINGS}/many-headers HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
-    let answer = crate::raw::exchange(&mut server.stream().await, &request).await;
+    let answer = crate::edge::raw::exchange(&mut server.stream().await, &request).await;
     assert_eq!(answer.matches("x-a: ").count(), 1000, "{answer}");
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use crate::clock::Clock;
-use crate::loopback::Loopback;
+use crate::edge::loopback::Loopback;
 use keelson_apiserver::edge::Limits;
 use keelson_apiserver::health::{Check, StoreChecks};
 use keelson_apiserver::served_versions::ServedVersions;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::loopback::Loopback;
+use crate::edge::loopback::Loopback;
 use http::Request;
 use keelson_apiserver::edge::Limits;
 use keelson_apiserver::store::memory::Memory;

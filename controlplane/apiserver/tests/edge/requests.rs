@@ -4,7 +4,7 @@ use std::io::Read;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::loopback::Loopback;
+use crate::edge::loopback::Loopback;
 use async_trait::async_trait;
 use flate2::read::GzDecoder;
 use http::Request;
@@ -105,7 +105,7 @@ async fn head_tells_the_length_and_sends_nothing() {
             1 => loopback.send(Request::head("/apis").body("").unwrap()).await,
             _ => {
                 let mut sender = loopback.http2().await;
-                sender.send_request(request.body(crate::loopback::nothing()).unwrap()).await.unwrap()
+                sender.send_request(request.body(crate::edge::loopback::nothing()).unwrap()).await.unwrap()
             }
         };
         assert_eq!(response.headers()["Content-Length"], whole.len().to_string());
@@ -127,7 +127,7 @@ async fn a_body_above_the_limit_is_refused_in_upstreams_words() {
     assert_eq!((status.as_u16(), String::from_utf8(body.into()).unwrap()), (413, expected + "\n"));
     // One that says how large it is need not be sent.
     let head = format!("POST {path} HTTP/1.1\r\nHost: x\r\nContent-Length: 100000000\r\n\r\n");
-    let answer = crate::raw::exchange(&mut loopback.stream().await, &head).await;
+    let answer = crate::edge::raw::exchange(&mut loopback.stream().await, &head).await;
     assert!(answer.starts_with("HTTP/1.1 413 Payload Too Large\r\n") && answer.contains(why), "{answer}");
 }
 
@@ -136,7 +136,7 @@ async fn an_unauthenticated_body_is_not_read() {
     let loopback = Loopback::for_user(Arc::new(Memory::default()), Limits::default(), None).await;
     let mut stream = loopback.stream().await;
     let head = "POST /api/v1/namespaces HTTP/1.1\r\nHost: x\r\nContent-Length: 1000\r\n\r\n";
-    let answer = crate::raw::exchange(&mut stream, head).await;
+    let answer = crate::edge::raw::exchange(&mut stream, head).await;
     assert!(answer.starts_with("HTTP/1.1 401 Unauthorized\r\n"), "{answer}");
 }
 
@@ -165,7 +165,7 @@ async fn a_request_that_panics_is_alone_in_it() {
     let mut sender = loopback.http2().await;
     let get = |path: &str| {
         let uri = format!("http://{}{path}", loopback.address);
-        Request::get(uri).body(crate::loopback::nothing()).unwrap()
+        Request::get(uri).body(crate::edge::loopback::nothing()).unwrap()
     };
     let broken = sender.send_request(get("/api/v1/namespaces/n/configmaps/panics")).await.unwrap();
     assert_eq!(broken.status(), 500);

@@ -25,7 +25,7 @@ use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::protocol::{Message, Role};
 
 use crate::clock::Clock;
-use crate::loopback::Loopback;
+use crate::edge::loopback::Loopback;
 
 const PODS: &str = "/api/v1/namespaces/n/pods";
 
@@ -190,7 +190,7 @@ async fn a_log_comes_from_the_kubelet_of_the_pods_node() {
 async fn a_backend_may_answer_with_many_headers() {
     let server = server().await;
     let request = format!("GET {PODS}/a/proxy/many-headers HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
-    let answer = crate::raw::exchange(&mut server.stream().await, &request).await;
+    let answer = crate::edge::raw::exchange(&mut server.stream().await, &request).await;
     assert_eq!(answer.matches("x-a: ").count(), 1000, "{answer}");
 }
 

@@ -4,7 +4,7 @@ use std::io::Read;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::loopback::{Loopback, piece};
+use crate::edge::loopback::{Loopback, piece};
 use bytes::Bytes;
 use flate2::read::MultiGzDecoder;
 use futures::stream::{BoxStream, FuturesUnordered};
@@ -258,7 +258,7 @@ async fn a_handshake_is_refused_as_upstream_refuses_it() {
 async fn an_idle_connection_ends_and_one_with_a_watch_does_not() {
     let loopback = loopback().await;
     let get = |path: &str| {
-        Request::get(format!("http://localhost{path}")).body(crate::loopback::nothing()).unwrap()
+        Request::get(format!("http://localhost{path}")).body(crate::edge::loopback::nothing()).unwrap()
     };
     let (mut idle, mut watching) = (loopback.http2().await, loopback.http2().await);
     assert_eq!(idle.send_request(get("/version")).await.unwrap().status(), 200);

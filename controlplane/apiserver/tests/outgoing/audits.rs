@@ -15,9 +15,9 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::admission_webhooks::admin;
-use super::clock::settle;
-use super::replay::request;
 use super::world::{Others, Way};
+use crate::clock::settle;
+use crate::replay::request;
 
 /// Somebody who takes events, or does not.
 struct Kit {

@@ -7,7 +7,7 @@ use keelson_apiserver::crd::controller;
 use serde_json::Value;
 
 use super::exchange::{Answered, Recorded, Wrong};
-use super::replay::masked;
+use crate::replay::masked;
 
 /// Requests whose answers or questions still differ, and why.
 const WAITING: &[(&str, &str)] = &[(

@@ -12,8 +12,8 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::admission_webhooks::{PLACE, admin, server};
-use super::replay::{agree, masked, request};
 use super::world::Others;
+use crate::replay::{agree, masked, request};
 
 /// Webhooks that say what a record has them say, and keep what they are asked.
 #[derive(Default)]

@@ -18,8 +18,8 @@ use keelson_schema::Schema;
 use serde_json::{Value, json};
 
 use super::admission_webhooks::admin;
-use super::clock::settle;
 use super::world::{Others, Way};
+use crate::clock::settle;
 
 const AGGREGATED: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
 

@@ -4,8 +4,8 @@ use futures::future::{self, Either};
 use keelson_apiserver::aggregation;
 use serde_json::Value;
 
-use super::clock::settle;
 use super::exchange::Recorded;
+use crate::clock::settle;
 
 #[tokio::test]
 async fn groups_of_the_same_priority_stand_in_the_order_of_their_apiservices() {

@@ -14,8 +14,8 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::admission_webhooks::admin;
-use super::replay::request;
 use super::world::{Others, Way};
+use crate::replay::request;
 
 /// What somebody says to every question, and what they were asked.
 #[derive(Default)]

@@ -8,8 +8,8 @@ use keelson_apiserver::server::Ambient;
 use serde_json::{Value, json};
 
 use super::admission_webhooks::admin;
-use super::clock::settle;
 use super::extensions::{World, serve};
+use crate::clock::settle;
 
 const METADATA: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta";
 

@@ -18,9 +18,9 @@ use keelson_schema::Schema;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-use super::clock::Clock;
 use super::proxies::Proxied;
 use super::world::{self, Others, Way};
+use crate::clock::Clock;
 
 fn server(clock: Arc<Clock>, others: Arc<Others>, settings: Settings) -> Server {
     let options = Options {

@@ -15,7 +15,7 @@ use keelson_raftstore::consensus::{ProposeError, TimeoutCause};
 use tonic::transport::Channel;
 
 use crate::common::members::{Member, soon, until};
-use crate::{kept, next, put, value, write};
+use crate::stores::{kept, next, put, value, write};
 
 /// A clock that stands still, and counts the waits.
 #[derive(Default)]

@@ -77,18 +77,15 @@ fn unshare() -> io::Result<()> {
 
 /// Moves the calling thread into a namespace of its own; false if the test must be skipped.
 fn is_possible() -> bool {
-    let Err(error) = unshare().and_then(|()| Command::new("ip").arg("-V").output()) else { return true };
-    let message = format!("this test needs root and the program ip ({error})");
-    assert!(std::env::var("KEELSON_REQUIRE_PEERS").as_deref() != Ok("1"), "{message}");
-    println!("SKIPPED: {message}");
-    false
+    unshare().inspect_err(|_| keelson_testkit::skip("root")).is_ok()
 }
 
 /// Runs lines of `ip` in the calling thread's namespace.
 fn ip(lines: &str) -> String {
     let mut script = tempfile::NamedTempFile::new().unwrap();
     script.write_all(lines.as_bytes()).unwrap();
-    let output = Command::new("ip").args(["-oneline", "-batch"]).arg(script.path()).output().unwrap();
+    let output =
+        Command::new("ip").args(["-oneline", "-batch"]).arg(script.path()).output().expect("ip of iproute2");
     assert!(output.status.success(), "{lines}: {}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap()
 }

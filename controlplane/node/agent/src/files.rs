@@ -138,7 +138,7 @@ mod tests {
         let refusal = |path: &str| claim(&top.path().join(path), "--root-dir").unwrap_err().to_string();
         if !rustix::process::geteuid().is_root() {
             assert!(refusal("new").contains("users other than root"));
-            return;
+            return keelson_testkit::skip("root");
         }
         for name in ["theirs", "open", "target"] {
             fs::create_dir(top.path().join(name)).unwrap();

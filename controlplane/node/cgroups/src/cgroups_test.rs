@@ -165,25 +165,13 @@ fn systemd_is_told_each_change_of_a_slice_once() {
 /// On a throwaway machine with systemd, `KEELSON_TEST_CGROUP_DRIVER=systemd` runs it directly with that driver.
 fn in_world() -> Option<Driver> {
     const VARIABLE: &str = "KEELSON_TEST_CGROUP_DRIVER";
-    const NOT_ROOT: i32 = 77;
     if let Ok(driver) = std::env::var(VARIABLE) {
         return Some(driver.parse().unwrap());
     }
-    // The harness names the threads of tests after them.
-    let test = std::thread::current().name().unwrap().to_owned();
-    let mut world = Command::new(std::path::absolute("../../../tests/node/world").unwrap());
-    let output = world
-        .arg(std::env::current_exe().unwrap())
-        .args(["--exact", &test])
-        .env(VARIABLE, "cgroupfs")
-        .output()
-        .unwrap();
-    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    if output.status.code() == Some(NOT_ROOT) && std::env::var("KEELSON_REQUIRE_PEERS").as_deref() != Ok("1")
-    {
-        println!("SKIPPED: {text}");
-    } else {
-        assert!(output.status.success() && text.contains("1 passed"), "{text}");
+    let world = || Command::new(std::path::absolute("../../../tests/node/world").unwrap());
+    match keelson_testkit::rerun::is_possible(&mut world()) {
+        true => keelson_testkit::rerun::through(world().env(VARIABLE, "cgroupfs")),
+        false => keelson_testkit::skip("root"),
     }
     None
 }

@@ -16,6 +16,7 @@ use futures::channel::mpsc::{self, UnboundedSender};
 use futures::future::BoxFuture;
 use http::{Method, Request, Response};
 use keelson_client::{Api, ApiError, Body, Clock, Timestamp};
+use keelson_testkit::{rerun, skip};
 use parking_lot::Mutex;
 use proptest::test_runner::{Config, RngSeed};
 use rustix::mount::{MountFlags, mount};
@@ -31,24 +32,16 @@ pub(crate) fn in_mount_namespace() -> Option<PathBuf> {
         mount_tmpfs(Path::new(&folder));
         return Some(Path::new(&folder).canonicalize().unwrap());
     }
-    let unshare = |program: &Path| {
+    let folder = tempfile::tempdir().unwrap();
+    let unshare = || {
         let mut command = Command::new("unshare");
-        command.args(["--mount", "--propagation", "private"]).arg(program);
+        command.args(["--mount", "--propagation", "private"]).env(VARIABLE, folder.path());
         command
     };
-    if !unshare("true".as_ref()).output().is_ok_and(|output| output.status.success()) {
-        let message = "no mount namespace can be made here: run this as root";
-        assert!(std::env::var("KEELSON_REQUIRE_PEERS").as_deref() != Ok("1"), "{message}");
-        println!("SKIPPED: {message}");
-        return None;
+    match rerun::is_possible(&mut unshare()) {
+        true => rerun::through(&mut unshare()),
+        false => skip("root"),
     }
-    let folder = tempfile::tempdir().unwrap();
-    // The harness names the threads of tests after them.
-    let test = std::thread::current().name().unwrap().to_owned();
-    let mut inner = unshare(&std::env::current_exe().unwrap());
-    let output = inner.args(["--exact", &test]).env(VARIABLE, folder.path()).output().unwrap();
-    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    assert!(output.status.success() && text.contains("1 passed"), "{text}");
     None
 }
 

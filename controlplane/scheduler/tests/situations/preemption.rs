@@ -3,7 +3,7 @@
 use keelson_simulation::{Cluster, object};
 use serde_json::{Value, json};
 
-use crate::{NODES, PODS, add_node, beside_scheduler, node_of, pod, remove, set_taint};
+use crate::situations::{NODES, PODS, add_node, beside_scheduler, node_of, pod, remove, set_taint};
 
 /// Tells a story in a cluster with the PriorityClasses `middle` and `high`.
 fn tell(story: impl AsyncFnOnce(&Cluster)) {

@@ -15,7 +15,7 @@ use keelson_simulation::{Cluster, World};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
-use crate::{
+use crate::situations::{
     HOST, NODES, PODS, Random, ZONE, add_node, beside_scheduler, node_of, pod, remove, requiring, seeds,
     set_taint, spreading, term,
 };

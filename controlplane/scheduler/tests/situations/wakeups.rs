@@ -13,7 +13,7 @@ use keelson_scheduler::{Binding, Core};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use crate::{HOST, Random, ZONE, node, pod, requiring, seeds, spreading, term};
+use crate::situations::{HOST, Random, ZONE, node, pod, requiring, seeds, spreading, term};
 
 const STEPS: usize = 18;
 const NODES: usize = 3;

@@ -13,7 +13,7 @@ use keelson_client::views::{Object, Pod, Uid};
 use keelson_scheduler::{Configuration, Core, Explanation, Verdict, Victims};
 use serde_json::Value;
 
-use crate::oracle::{Candidate, Decision};
+use crate::upstream::oracle::{Candidate, Decision};
 
 /// More than the longest back-off.
 const PAUSE: Duration = Duration::from_secs(11);

@@ -2,9 +2,9 @@
 
 use serde_json::{Value, json};
 
-use crate::random::Random;
-use crate::relations;
-use crate::resources::{GPU, term};
+use crate::upstream::random::Random;
+use crate::upstream::relations;
+use crate::upstream::resources::{GPU, term};
 
 /// The `schedulerName` of each profile.
 pub(crate) const NAMES: [&str; 2] = ["default-scheduler", "second"];

@@ -4,8 +4,8 @@
 
 use serde_json::{Value, json};
 
-use crate::random::Random;
-use crate::resources::ZONE;
+use crate::upstream::random::Random;
+use crate::upstream::resources::ZONE;
 
 pub(crate) const HOSTNAME: &str = "kubernetes.io/hostname";
 pub(crate) const RACK: &str = "example.com/rack";

@@ -6,7 +6,7 @@
 
 use serde_json::{Value, json};
 
-use crate::random::Random;
+use crate::upstream::random::Random;
 
 pub(crate) const ZONE: &str = "topology.kubernetes.io/zone";
 const REGION: &str = "topology.kubernetes.io/region";

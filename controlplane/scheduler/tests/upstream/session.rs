@@ -4,8 +4,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use serde_json::{Value, json};
 
-use crate::oracle::{Case, Decision, Oracle};
-use crate::ours::Ours;
+use crate::upstream::oracle::{Case, Decision, Oracle};
+use crate::upstream::ours::Ours;
 
 /// A case in progress. After a difference only upstream goes on, since all that follows would differ for that reason.
 pub(crate) struct Session<'a> {

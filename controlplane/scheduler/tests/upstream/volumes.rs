@@ -8,7 +8,7 @@
 
 use serde_json::{Value, json};
 
-use crate::random::Random;
+use crate::upstream::random::Random;
 
 /// Texts that the recording must contain.
 pub(crate) const REASONS: &[&str] = &[

@@ -9,9 +9,9 @@
 
 use serde_json::{Value, json};
 
-use crate::random::Random;
-use crate::session::Session;
-use crate::{profiles, relations, resources};
+use crate::upstream::random::Random;
+use crate::upstream::session::Session;
+use crate::upstream::{profiles, relations, resources};
 
 /// The ingredients of a family of cases. Chances are in percent.
 #[derive(Clone, Copy, Default)]

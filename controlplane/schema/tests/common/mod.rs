@@ -10,12 +10,7 @@ use std::path::PathBuf;
 /// # Panics
 /// If it is missing.
 pub(crate) fn peer(name: &str, command: &str) -> PathBuf {
-    let cache = match (std::env::var_os("KEELSON_CACHE"), std::env::var_os("XDG_CACHE_HOME")) {
-        (Some(folder), _) => PathBuf::from(folder),
-        (None, Some(folder)) => PathBuf::from(folder).join("keelson"),
-        (None, None) => PathBuf::from(std::env::var_os("HOME").unwrap_or_default()).join(".cache/keelson"),
-    };
-    let path = cache.join("peers").join(name);
+    let path = keelson_testkit::peers::cache_folder().join("peers").join(name);
     assert!(path.exists(), "{} is missing; build it: tests/peers/build.sh {command}", path.display());
     path
 }

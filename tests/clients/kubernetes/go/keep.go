@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"strconv"
 	"sync"
-	"time"
 
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/client-go/informers"
+	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/client-go/kubernetes"
 	"k8s.io/client-go/tools/cache"
 )
@@ -57,10 +57,11 @@ func keep(client kubernetes.Interface, namespace string) func() any {
 		judge    *judge
 	}
 	caches := map[string]kept{}
-	start := func(name, selector string, choose func(informers.SharedInformerFactory) cache.SharedIndexInformer) {
-		factory := informers.NewSharedInformerFactoryWithOptions(client, time.Duration(0), informers.WithNamespace(namespace),
-			informers.WithTweakListOptions(func(options *metav1.ListOptions) { options.LabelSelector = selector }))
-		informer, judge := choose(factory), &judge{newest: map[string]uint64{}}
+	// Without the factory of informers, which takes minutes to compile for all kinds.
+	start := func(name, resource, selector string, example runtime.Object) {
+		source := cache.NewFilteredListWatchFromClient(client.CoreV1().RESTClient(), resource, namespace,
+			func(options *metav1.ListOptions) { options.LabelSelector = selector })
+		informer, judge := cache.NewSharedIndexInformer(source, example, 0, nil), &judge{newest: map[string]uint64{}}
 		_, err := informer.AddEventHandler(cache.ResourceEventHandlerFuncs{
 			AddFunc:    func(object any) { judge.see("added", object) },
 			UpdateFunc: func(_, object any) { judge.see("changed", object) },
@@ -69,17 +70,12 @@ func keep(client kubernetes.Interface, namespace string) func() any {
 		if err != nil {
 			panic(err)
 		}
-		factory.StartWithContext(context.Background())
+		go informer.RunWithContext(context.Background())
 		caches[name] = kept{informer, judge}
 	}
-	configmaps := func(f informers.SharedInformerFactory) cache.SharedIndexInformer {
-		return f.Core().V1().ConfigMaps().Informer()
-	}
-	start("configmaps", "", configmaps)
-	start("left", "side=left", configmaps)
-	start("pods", "", func(f informers.SharedInformerFactory) cache.SharedIndexInformer {
-		return f.Core().V1().Pods().Informer()
-	})
+	start("configmaps", "configmaps", "", &corev1.ConfigMap{})
+	start("left", "configmaps", "side=left", &corev1.ConfigMap{})
+	start("pods", "pods", "", &corev1.Pod{})
 	return func() any {
 		shown := map[string]any{}
 		for name, cache := range caches {

@@ -10,6 +10,7 @@
 //	KUBECONFIG=FILE keelson-kube-go-client flip NAMESPACE POD ADDRESS CHANGES
 //	keelson-kube-go-client agree KUBECONFIG...
 //	keelson-kube-go-client versions KUBECONFIG...
+//	keelson-kube-go-client mirror FLAG...
 //
 // Whether informers begin with a LIST or with a stream is a switch of client-go: KUBE_FEATURE_WatchListClient=false.
 package main
@@ -39,7 +40,7 @@ func main() {
 	_ = silence.Set("logtostderr", "false")
 	klog.SetOutput(io.Discard)
 	const usage = "usage: keep NAMESPACE CONTENT-TYPE | write NAMESPACE SEED | flip NAMESPACE POD ADDRESS CHANGES | " +
-		"agree KUBECONFIG... | versions KUBECONFIG..."
+		"agree KUBECONFIG... | versions KUBECONFIG... | mirror FLAG..."
 	if len(os.Args) < 3 {
 		log.Fatal(usage)
 	}
@@ -47,6 +48,8 @@ func main() {
 	case "agree":
 		must(json.NewEncoder(os.Stdout).Encode(judged(several(os.Args[2:]))))
 		return
+	case "mirror":
+		log.Fatal(mirror(os.Args[2:]))
 	case "versions":
 		answer(several(os.Args[2:]).versions())
 		return

@@ -1,6 +1,6 @@
 //! The `etcd-client` crate on the store: keys, transactions, watches, leases, the lock and election services, maintenance.
 //!
-//! `keelson-rust-client URL[,URL...] [locks]` on an empty server, without the services if it lacks them; each part prints "ok <name>", the first failed expectation panics.
+//! `keelson-rust-client URL[,URL...]` on an empty server; each part prints "ok <name>", the first failed expectation panics.
 
 use etcd_client::{
     Client, Compare, CompareOp, DeleteOptions, EventType, GetOptions, LockOptions, ProclaimOptions,
@@ -15,9 +15,7 @@ async fn main() {
     keys(&mut client).await;
     watches(&mut client).await;
     leases(&mut client).await;
-    if !std::env::args().nth(2).unwrap_or_default().contains("locks") {
-        services(&mut client).await;
-    }
+    services(&mut client).await;
     maintenance(&mut client, endpoints.len()).await;
 }
 

@@ -19,7 +19,7 @@ use keelson_tests::crash::load::Worker;
 use keelson_tests::crash::recorder::Recorder;
 use keelson_tests::crash::verify::verify_members;
 use keelson_tests::crash::watchers::Watcher;
-use keelson_tests::environment::number;
+use keelson_tests::environment::{number, sized};
 use keelson_tests::random::Random;
 use tokio::task::JoinSet;
 
@@ -41,7 +41,7 @@ const DISK_MIB: u32 = 1024;
 const WORKER_PAUSE: Duration = Duration::from_millis(100);
 
 #[test]
-#[ignore = "the stage machines"]
+#[ignore = "stage machines"]
 fn no_write_is_lost_and_no_pod_doubled_under_faults() {
     five_world(1, || {
         let seed = number("KEELSON_TEST_SEED", 7);
@@ -99,7 +99,7 @@ fn start_clients(urls: &[String], recorder: &Arc<Recorder>, seed: u64) -> JoinSe
 
 /// Inflicts rounds of all faults in random order, and returns their number.
 fn torment(mut nemesis: Nemesis, recorder: &Recorder) -> usize {
-    let end = Deadline::after(Duration::from_secs(number("KEELSON_TEST_FAULT_SECONDS", 120)));
+    let end = Deadline::after(Duration::from_secs(sized("KEELSON_TEST_FAULT_SECONDS", 0, 120)));
     let (mut round, mut count) = (Vec::new(), 0);
     while count < Fault::ALL.len() || !end.passed() {
         if round.is_empty() {

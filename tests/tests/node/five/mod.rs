@@ -81,7 +81,7 @@ fn await_rollout(api: &Api, name: &str) {
 }
 
 #[test]
-#[ignore = "the stage machines"]
+#[ignore = "stage machines"]
 fn the_story_of_the_manual_runs() {
     five_world(1, || {
         let machines = Machines::new();

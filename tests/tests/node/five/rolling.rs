@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use keelson_cri::v1;
 use keelson_tests::clock::{now, pause_thread};
-use keelson_tests::environment::number;
+use keelson_tests::environment::sized;
 use serde_json::Value;
 
 use super::{DEPLOYMENTS, PODS, SERVICES, await_rollout, deploy, five_world, to_version};
@@ -140,7 +140,7 @@ fn client_pod(machines: &Machines, api: &Api, node: &str) -> PathBuf {
 }
 
 #[test]
-#[ignore = "the stage machines"]
+#[ignore = "stage machines"]
 fn no_request_is_lost_in_rolling_updates() {
     five_world(WEIGHT, || {
         // With the long election timeout, a request outlasts a busy machine.
@@ -164,7 +164,7 @@ fn no_request_is_lost_in_rolling_updates() {
             Client::start("the node port of w1", outside.clone(), &node_port("w1")),
             Client::start("the node port of w2", outside, &node_port("w2")),
         ];
-        let (updates, begun) = (number("KEELSON_TEST_UPDATES", 20), now());
+        let (updates, begun) = (sized("KEELSON_TEST_UPDATES", 6, 20), now());
         for version in 1..=updates {
             api.patch(&format!("{DEPLOYMENTS}/web"), &to_version(version));
             await_rollout(&api, "web");

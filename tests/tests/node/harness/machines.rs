@@ -14,9 +14,7 @@ use keelson_tests::peers::Program;
 use serde_json::Value;
 
 use super::process::last_lines;
-use super::{
-    Api, BUSYBOX, Image, RUNTIME, has_condition, items, keelson, output, program, text, until, world,
-};
+use super::{Api, BUSYBOX, Image, RUNTIME, has_condition, items, keelson, output, text, until, world};
 
 /// The machines' disks, a folder each.
 const DISKS: &str = "/var/tmp/machines";
@@ -42,7 +40,7 @@ impl Machines {
         let links = Path::new("/etc/programs");
         fs::create_dir(links).expect("a folder");
         for (name, which) in [("keelson", Program::Keelson), ("kubectl", Program::Kubectl)] {
-            let target = program(which).canonicalize().expect("a program");
+            let target = which.require().canonicalize().expect("a program");
             std::os::unix::fs::symlink(target, links.join(name)).expect("a link");
         }
         let mut path = OsString::from(links);

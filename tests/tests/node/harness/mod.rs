@@ -34,7 +34,7 @@ pub(crate) use self::{
     namespace::Namespace,
     process::Process,
     proxy::Call,
-    world::{own_world, skip, weigh, weighted_world},
+    world::{own_world, weigh, weighted_world},
 };
 
 /// The node's name and address, as `tests/node/world` sets them.
@@ -108,11 +108,7 @@ pub(crate) fn output(command: &mut Command) -> Result<String, String> {
 
 /// The program under test.
 pub(crate) fn keelson() -> Command {
-    Command::new(program(Program::Keelson))
-}
-
-pub(crate) fn program(program: Program) -> PathBuf {
-    program.require().unwrap_or_else(|| panic!("{program:?} is missing"))
+    Command::new(Program::Keelson.require())
 }
 
 /// The folder with `bin/` (containerd, runc, busybox, nft) and `cni/`.

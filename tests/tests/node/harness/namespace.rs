@@ -7,7 +7,7 @@ use keelson_tests::peers::Program;
 use serde_json::{Value, json};
 
 use super::process::last_lines;
-use super::{Cluster, Part, WAIT, has_condition, items, output, program, text, until, world};
+use super::{Cluster, Part, WAIT, has_condition, items, output, text, until, world};
 
 /// Deleted when dropped. Objects are named as `pods/a`; those outside the core group by their whole path.
 pub(crate) struct Namespace<'a> {
@@ -18,7 +18,7 @@ pub(crate) struct Namespace<'a> {
 impl<'a> Namespace<'a> {
     pub(super) fn of_test(cluster: &'a Cluster) -> Self {
         static COUNT: AtomicU32 = AtomicU32::new(0);
-        let test = world::test_name();
+        let test = keelson_tests::test_name();
         let words = test.rsplit("::").next().unwrap_or_default().chars().take(16);
         let words: String =
             words.map(|it| if it.is_ascii_alphanumeric() { it.to_ascii_lowercase() } else { '-' }).collect();
@@ -127,7 +127,7 @@ impl<'a> Namespace<'a> {
 
     /// kubectl in this namespace, with blanks between its arguments.
     pub(crate) fn command(&self, arguments: &str) -> Command {
-        let mut command = Command::new(program(Program::Kubectl));
+        let mut command = Command::new(Program::Kubectl.require());
         command.args(["--namespace", &self.name]).args(arguments.split_whitespace());
         command.env("KUBECONFIG", self.cluster.kubeconfig());
         command

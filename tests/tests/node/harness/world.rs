@@ -1,4 +1,4 @@
-//! Moves the test program into a world, gives single tests worlds of their own, and checks skips.
+//! Moves the test program into a world, and gives single tests worlds of their own.
 //!
 //! # Invariants
 //! - No test of this program runs outside a world.
@@ -11,16 +11,15 @@ use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{self, Command};
 
-use keelson_tests::environment::{number, switch, tests_folder};
-use keelson_tests::peers::Program;
+use keelson_tests::environment::{number, tests_folder};
+use keelson_tests::{rerun, test_name};
 
-use super::{output, tools};
+use super::tools;
 
 /// Set once the program is in a world: empty in the shared one, else the name of the world's test.
 const INSIDE: &str = "KEELSON_TEST_WORLD_OF";
 /// Tests mostly wait, so more of them run at a time than there are processors.
 const THREADS: &str = "8";
-const SKIPPED: &str = include_str!("../skipped.txt");
 
 /// The standard test harness has no hook before its threads start, so this one runs before `main`.
 #[used]
@@ -31,17 +30,18 @@ extern "C" fn enter() {
     let line = std::fs::read("/proc/self/cmdline").expect("the command line");
     let words = line.strip_suffix(&[0]).unwrap_or(&line).split(|byte| *byte == 0);
     let arguments: Vec<&OsStr> = words.skip(1).map(OsStr::from_bytes).collect();
-    if env::var_os(INSIDE).is_some() || arguments.contains(&OsStr::new("--list")) {
+    // Neither flag runs a test.
+    if env::var_os(INSIDE).is_some() || arguments.iter().any(|word| *word == "--list" || *word == "--bench") {
         return;
     }
-    if let Err(reason) = check_machine() {
-        println!("SKIPPED: {reason}");
-        process::exit(switch("KEELSON_REQUIRE_PEERS").into());
+    if !tools().join("bin/containerd").is_file() {
+        eprintln!("containerd is missing; unpack it: tests/peers/build.sh node-tools");
+        process::exit(1);
     }
     let mut path = OsString::from(tools().join("bin"));
     path.extend([":".into(), env::var_os("PATH").unwrap_or_default()]);
     let mut command = in_world("");
-    command.args(arguments).env("PATH", path);
+    command.arg(env::current_exe().expect("this program")).args(arguments).env("PATH", path);
     if env::var_os("RUST_TEST_THREADS").is_none() {
         command.env("RUST_TEST_THREADS", THREADS);
     }
@@ -49,31 +49,16 @@ extern "C" fn enter() {
     process::exit(1);
 }
 
-fn check_machine() -> Result<(), String> {
-    output(Command::new(script()).arg("true"))?;
-    if !tools().join("bin/containerd").is_file() {
-        return Err("containerd is missing (unpack it: tests/peers/build.sh node-tools)".to_owned());
-    }
-    Program::Kubectl.find().ok_or("kubectl is missing (build it: tests/peers/build.sh kubectl)")?;
-    Program::Keelson.find().ok_or("keelson is missing (build it, or set KEELSON_BIN)")?;
-    Ok(())
-}
-
 fn script() -> PathBuf {
     tests_folder().join("node/world")
 }
 
-/// This program in a new world.
+/// The command that starts a program in a new world.
 fn in_world(test: &str) -> Command {
     let seconds = number("KEELSON_TEST_WORLD_SECONDS", 900).to_string();
     let mut command = Command::new(script());
-    command.args(["--seconds", &seconds]).arg(env::current_exe().expect("this program")).env(INSIDE, test);
+    command.args(["--seconds", &seconds]).env(INSIDE, test);
     command
-}
-
-/// The name of the test on whose thread this runs.
-pub(super) fn test_name() -> String {
-    std::thread::current().name().unwrap_or_default().to_owned()
 }
 
 pub(super) fn is_own() -> bool {
@@ -92,18 +77,7 @@ pub(crate) fn weighted_world(threads: u32, body: impl FnOnce()) {
         weigh(threads);
         return body();
     }
-    let test = test_name();
-    match output(in_world(&test).args(["--exact", &test, "--include-ignored", "--nocapture"])) {
-        Ok(text) => {
-            println!("{text}");
-            assert!(text.contains(" 1 passed;"), "own_world must be called on the thread of a test");
-        }
-        Err(text) => {
-            // Indented, because scripts count the lines of results.
-            println!("  {}", text.replace('\n', "\n  "));
-            panic!("{test} has failed in its world");
-        }
-    }
+    rerun::through(&mut in_world(&test_name()));
 }
 
 /// Gives this world the share of the processors that so many threads beside it have.
@@ -113,44 +87,6 @@ pub(crate) fn weigh(threads: u32) {
         let file = std::fs::File::options().write(true).open(format!("/sys/fs/cgroup/{file}"));
         file.and_then(|mut file| file.write_all((threads * weight).to_string().as_bytes())).ok();
     }
-}
-
-fn may_skip(test: &str) -> bool {
-    let mut entries = SKIPPED.lines().filter_map(|line| line.split_once(": "));
-    entries.any(|(name, reason)| name == test && !reason.is_empty())
-}
-
-/// Announces that the calling test cannot run on this machine.
-pub(crate) fn skip(reason: &str) {
-    let test = test_name();
-    assert!(
-        may_skip(&test),
-        "{test} is skipped ({reason}), and tests/tests/node/skipped.txt does not list it"
-    );
-    println!("SKIPPED: {reason}");
-}
-
-fn listed(arguments: &[&str]) -> Vec<String> {
-    let mut command = Command::new(env::current_exe().expect("this program"));
-    let list = output(command.arg("--list").args(arguments)).expect("a list of tests");
-    list.lines().filter_map(|line| line.strip_suffix(": test")).map(str::to_owned).collect()
-}
-
-#[test]
-fn every_ignored_test_is_listed_and_every_listed_test_exists() {
-    for test in listed(&["--ignored"]) {
-        assert!(may_skip(&test), "{test} is ignored, and tests/tests/node/skipped.txt does not list it");
-    }
-    let all = listed(&[]);
-    for line in SKIPPED.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
-        assert!(all.iter().any(|test| line.starts_with(&format!("{test}: "))), "no such test: {line}");
-    }
-}
-
-#[test]
-#[should_panic(expected = "skipped.txt does not list it")]
-fn a_skip_that_is_not_listed_fails() {
-    super::skip("no reason");
 }
 
 #[test]

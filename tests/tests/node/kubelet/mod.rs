@@ -123,7 +123,7 @@ fn the_same_pods_cause_the_same_calls_statuses_and_events() {
 }
 
 #[test]
-#[ignore = "writes the fixtures"]
+#[ignore = "no stage: it writes the fixtures"]
 fn record() {
     own_world(|| {
         let stories = story::selected();

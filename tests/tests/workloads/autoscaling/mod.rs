@@ -7,8 +7,8 @@ use keelson_tests::kubectl::Kubectl;
 use keelson_tests::peers::Program;
 use serde_json::{Value, json};
 
-use crate::counterparts::{Component, LASTS, RENEWED_WITHIN};
-use crate::{await_nodes, await_that, deployment, items, text};
+use crate::workloads::counterparts::{Component, LASTS, RENEWED_WITHIN};
+use crate::workloads::{await_nodes, await_that, deployment, items, text};
 
 const CPU_USAGE: &str = "simulation.keelson.dev/cpu-usage";
 const EVERY_SECOND: &str = "--horizontal-pod-autoscaler-sync-period=1s";
@@ -18,9 +18,9 @@ const UTILIZATION: &str =
 const FIRST_RESCALE: &str =
     "New size: 4; reason: cpu resource utilization (percentage of request) above target";
 
-/// Two simulated nodes, and an autoscaler that syncs every second. `None` means "skip", with the reason printed.
+/// Two simulated nodes, and an autoscaler that syncs every second.
 fn cluster(more_flags: &[&str]) -> Option<(ControlPlane, Kubectl)> {
-    let program = Program::Kubectl.require()?;
+    let program = Program::Kubectl.require();
     let flags = [more_flags, &[EVERY_SECOND]].concat();
     let flags: Vec<String> = flags.into_iter().map(str::to_owned).collect();
     let server = ControlPlane::start_beside(Beside::All(2), &flags)?;
@@ -59,14 +59,23 @@ fn words(output: &str) -> Vec<&str> {
 }
 
 #[test]
+#[ignore = "stage kubernetes"]
 fn kubectl_of_three_generations_shows_the_usage() {
-    let programs = [Program::Kubectl125, Program::Kubectl129, Program::Kubectl].map(Program::require);
+    show_usage(&[Program::Kubectl125, Program::Kubectl129, Program::Kubectl]);
+}
+
+#[test]
+fn kubectl_shows_the_usage() {
+    show_usage(&[Program::Kubectl]);
+}
+
+fn show_usage(programs: &[Program]) {
     let Some((server, kubectl)) = cluster(&[]) else { return };
     deploy(&kubectl, 1, json!({ CPU_USAGE: "2", "simulation.keelson.dev/memory-usage": "16Gi" }));
     let pod = kubectl.run("get pods -o jsonpath={.items[0].metadata.name}");
     let node = kubectl.run("get pods -o jsonpath={.items[0].spec.nodeName}");
-    for program in programs.into_iter().flatten() {
-        let kubectl = Kubectl::new(&program, &server.access());
+    for program in programs {
+        let kubectl = Kubectl::new(&program.require(), &server.access());
         assert_eq!(
             words(&kubectl.run("top pods -A -l app=kubia --no-headers")),
             ["default", &pod, "2000m", "16384Mi"]
@@ -138,8 +147,9 @@ fn a_rollout_of_pods_without_metrics_does_not_change_the_replicas() {
 
 /// The real garbage collector, quota and namespace controllers act on every resource in discovery.
 #[test]
+#[ignore = "stage kubernetes"]
 fn the_real_controller_manager_scales_by_the_api_and_is_not_disturbed_by_it() {
-    let Some(manager) = Program::KubeControllerManager.require() else { return };
+    let manager = Program::KubeControllerManager.require();
     let theirs = [
         "horizontalpodautoscaling",
         "garbagecollector",

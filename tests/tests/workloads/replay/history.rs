@@ -14,7 +14,7 @@ use keelson_tests::client::Client;
 use keelson_tests::cluster::READY_WAIT;
 use serde_json::{Value, json};
 
-use crate::text;
+use crate::workloads::text;
 
 /// The folders of the store with objects that the workload's decisions depend on.
 const FOLDERS: [&str; 5] = ["minions", "namespaces", "pods", "replicasets", "services/specs"];

@@ -11,14 +11,15 @@ mod workload;
 use keelson_tests::environment::number;
 use keelson_tests::peers::Program;
 
-use crate::{cluster, text};
+use crate::workloads::{cluster, text};
 use history::{Change, History, Write};
 use oracle::Oracle;
 use workload::{DISLIKED, NODES, Workload};
 
 #[test]
+#[ignore = "stage kubernetes"]
 fn upstream_agrees_with_every_decision_in_the_history() {
-    let Some(program) = Program::KubeScheduling.require() else { return };
+    let program = Program::KubeScheduling.require();
     let Some((server, kubectl)) = cluster(NODES) else { return };
     let (seed, rounds) = (number("KEELSON_TEST_SEED", 7), number("KEELSON_TEST_REPLAY_ROUNDS", 5));
     let (mut workload, mut history) = (Workload::begin(&kubectl, seed), History::new(server.store()));

@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use super::history::{Change, Write};
 use super::oracle::Oracle;
-use crate::text;
+use crate::workloads::text;
 
 /// The search gives up after so many questions without getting further.
 const FRUITLESS_MAX: usize = 2000;

@@ -11,8 +11,8 @@ use keelson_tests::kubectl::Kubectl;
 use keelson_tests::random::Random;
 use serde_json::{Value, json};
 
-use crate::placement::{HOST, ZONE, cores, lingering, pod, priority_class};
-use crate::{apply, await_nodes, await_that, items, text};
+use crate::workloads::placement::{HOST, ZONE, cores, lingering, pod, priority_class};
+use crate::workloads::{apply, await_nodes, await_that, items, text};
 
 /// Three in each of three zones.
 pub(super) const NODES: u32 = 9;

@@ -22,7 +22,7 @@ fn list(text: &str, name: &str) -> Vec<String> {
     body.split('"').skip(1).step_by(2).map(str::to_owned).collect()
 }
 
-fn packages() -> Vec<Value> {
+fn metadata() -> Value {
     let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned());
     let output = Command::new(cargo)
         .args(["metadata", "--format-version=1", "--locked", "--filter-platform=x86_64-unknown-linux-gnu"])
@@ -30,8 +30,11 @@ fn packages() -> Vec<Value> {
         .output()
         .expect("run cargo metadata");
     assert!(output.status.success(), "cargo metadata: {}", String::from_utf8_lossy(&output.stderr));
-    let metadata: Value = serde_json::from_slice(&output.stdout).expect("cargo prints JSON");
-    metadata["packages"].as_array().expect("a list of packages").clone()
+    serde_json::from_slice(&output.stdout).expect("cargo prints JSON")
+}
+
+fn packages() -> Vec<Value> {
+    metadata()["packages"].as_array().expect("a list of packages").clone()
 }
 
 #[test]
@@ -101,4 +104,24 @@ fn the_control_plane_does_not_link_the_store() {
             "it links {name}: code that needs the store belongs in controlplane/local"
         );
     }
+}
+
+#[test]
+fn a_change_of_a_validation_compiles_no_client_again() {
+    let packages = packages();
+    for name in ["keelson-client", "keelson-scheduler", "keelson-agent"] {
+        assert!(
+            !linked(&packages, name).contains("keelson-kinds"),
+            "{name} links keelson-kinds: what both need belongs in keelson-schema"
+        );
+    }
+}
+
+#[test]
+fn a_plain_cargo_test_covers_every_crate() {
+    let metadata = metadata();
+    let [all, default] = ["workspace_members", "workspace_default_members"]
+        .map(|name| metadata[name].as_array().expect("a list"));
+    let missing = all.iter().filter(|member| !default.contains(member));
+    report(missing.map(|member| format!("add {member} to default-members in Cargo.toml")).collect());
 }

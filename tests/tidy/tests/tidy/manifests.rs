@@ -45,3 +45,22 @@ fn dependencies_have_versions() {
     }
     report(findings);
 }
+
+/// Cargo compiles no file that `tests/main.rs` does not name, and says nothing about it.
+#[test]
+fn every_suite_is_a_module_of_its_test_program() {
+    let sources = repository::files(&[".rs"]);
+    let mut findings = Vec::new();
+    for main in sources.iter().filter(|file| file.path.ends_with("/tests/main.rs")) {
+        let folder = main.path.trim_end_matches("main.rs");
+        for file in sources.iter().filter(|file| !file.path.starts_with("tests/tests/node/")) {
+            let suite = file.path.strip_prefix(folder).and_then(|path| path.split(['/', '.']).next());
+            if let Some(suite) =
+                suite.filter(|suite| *suite != "main" && !main.text.contains(&format!("mod {suite};")))
+            {
+                findings.push(format!("{} is not compiled: add `mod {suite};` to {}", file.path, main.path));
+            }
+        }
+    }
+    report(findings);
+}

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::fields::{Place, changed, places, plausible, wrong};
 use super::{Request, Scene};
-use crate::exchange::Part;
+use crate::corpus::exchange::Part;
 
 /// Fields that are added to an object, and changes for the worse, per base.
 const ADDED_MAX: usize = 90;

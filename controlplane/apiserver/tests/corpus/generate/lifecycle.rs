@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::fields::{changed, places, plausible, wrong};
 use super::{Request, Scene, subresources};
-use crate::exchange::Part;
+use crate::corpus::exchange::Part;
 
 const TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io";
 const PARTIAL: &str = "application/json;as=PartialObjectMetadata;v=v1;g=meta.k8s.io";

@@ -25,8 +25,8 @@ use keelson_schema::table::{Resource, TypeId};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::exchange::{Answer, Exchange, Part, Request, Said};
-use crate::peer::Peer;
+use crate::corpus::exchange::{Answer, Exchange, Part, Request, Said};
+use crate::corpus::peer::Peer;
 use random::Random;
 
 /// An object that the real server accepts, from which the others are made.
@@ -42,7 +42,7 @@ pub(crate) struct Base {
 
 /// All bases; those of one resource stand together.
 pub(crate) fn bases() -> Vec<Base> {
-    let path = crate::exchange::folder().join("bases.json");
+    let path = crate::corpus::exchange::folder().join("bases.json");
     let text =
         std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("read {}: {error}", path.display()));
     let mut bases: Vec<Base> = serde_json::from_str(&text).expect("bases");

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::fields::{changed, places, plausible, wrong};
 use super::{Request, Scene, claims};
-use crate::exchange::Part;
+use crate::corpus::exchange::Part;
 
 /// Fields of a status that are set, each by an update or a patch.
 const STATUS_MAX: usize = 24;

@@ -28,7 +28,7 @@ fn old_program(level: u8) -> PathBuf {
 }
 
 fn new_program() -> PathBuf {
-    Program::Keelson.find().expect("Keelson is built")
+    Program::Keelson.require()
 }
 
 /// Runs `keelson upgrade` with these words, and holds it to an exit code and a part of its output.

@@ -4,8 +4,6 @@ mod admission_webhooks;
 mod audits;
 mod authorizers;
 mod client;
-#[path = "../common/clock.rs"]
-mod clock;
 mod conversion_webhooks;
 mod conversions;
 mod exchange;
@@ -16,7 +14,5 @@ mod images;
 mod nodes;
 mod openapi_v2;
 mod proxies;
-#[path = "../common/replay.rs"]
-mod replay;
 mod tokens;
 mod world;

@@ -1,6 +1,6 @@
 //! Programs that keep caches of the Kubernetes API by watching it must end with what the store holds, whatever happens.
 //!
-//! `cargo test -p keelson-tests --test informers`. The programs are in `tests/clients/kubernetes`: client-go's informers (with and
+//! `cargo test -p keelson-tests --test processes informers::`. The programs are in `tests/clients/kubernetes`: client-go's informers (with and
 //! without streaming lists, in protobuf and JSON), kube-rs' watchers (both ways), the informers of the official Python client.
 //! What the store holds is read from the store, not from the API. `KEELSON_TEST_KILLS` is how often the server is killed.
 
@@ -28,12 +28,11 @@ const LIFE_MAX: Duration = Duration::from_secs(120);
 /// A client that waits longer each time it finds no server comes back within a minute, and has to read everything then.
 const CATCH_UP_WAIT: Duration = Duration::from_secs(300);
 
-/// Starts every program that keeps caches; empty means "skip".
-fn keepers(kubeconfig: &str) -> Vec<Keeper> {
-    let (go, rust) = (Program::KubeGoClient.require(), Program::KubeRustClient.require());
-    let (Some(go), Some(rust), Some(python)) = (go, rust, Program::Python.require()) else {
-        return Vec::new();
-    };
+/// Starts programs that keep caches of the cluster in a kubeconfig.
+type Keepers = fn(&str) -> Vec<Keeper>;
+
+fn go_and_python(kubeconfig: &str) -> Vec<Keeper> {
+    let (go, python) = (Program::KubeGoClient.require(), Program::Python.require());
     let script = tests_folder().join("clients/kubernetes/python/keep.py").display().to_string();
     let start = |name, program, arguments: &[&str], lists: bool| {
         let streams = ("KUBE_FEATURE_WatchListClient", if lists { "false" } else { "true" });
@@ -44,9 +43,20 @@ fn keepers(kubeconfig: &str) -> Vec<Keeper> {
         start("client-go, streams of protobuf", &go, &["keep", NAMESPACE, protobuf], false),
         start("client-go, lists of protobuf", &go, &["keep", NAMESPACE, protobuf], true),
         start("client-go, streams of JSON", &go, &["keep", NAMESPACE, "application/json"], false),
-        start("kube-rs", &rust, &[NAMESPACE], false),
         start("Python", &python, &[&script, NAMESPACE], false),
     ]
+}
+
+/// The same with kube-rs, which takes minutes to compile.
+fn all_clients(kubeconfig: &str) -> Vec<Keeper> {
+    let mut keepers = go_and_python(kubeconfig);
+    keepers.push(Keeper::start(
+        "kube-rs",
+        &Program::KubeRustClient.require(),
+        &[NAMESPACE],
+        &[("KUBECONFIG", kubeconfig)],
+    ));
+    keepers
 }
 
 /// What each cache should hold: versions by names.
@@ -103,19 +113,25 @@ fn check(keepers: &mut [Keeper], store: &Store) {
 }
 
 #[test]
+fn caches_equal_the_store_after_twenty_kills() {
+    survive_kills(go_and_python, 20);
+}
+
+#[test]
+#[ignore = "stage kubernetes"]
 fn caches_equal_the_store_after_a_hundred_kills() {
-    let (Some(go), Some(mut server)) = (Program::KubeGoClient.require(), ControlPlane::start()) else {
-        return;
-    };
-    let Some(store) = Store::of(&server) else { return };
+    survive_kills(all_clients, 100);
+}
+
+fn survive_kills(keepers: Keepers, kills: u64) {
+    let go = Program::KubeGoClient.require();
+    let mut server = ControlPlane::start();
+    let store = Store::of(&server);
     let folder = tempfile::tempdir().unwrap();
     let kubeconfig = keeper::kubeconfig(folder.path(), &server);
     let mut keepers = keepers(&kubeconfig);
-    if keepers.is_empty() {
-        return;
-    }
     let mut writer = Keeper::start("writer", &go, &["write", NAMESPACE, "7"], &[("KUBECONFIG", &kubeconfig)]);
-    let kills = number("KEELSON_TEST_KILLS", 100);
+    let kills = number("KEELSON_TEST_KILLS", kills);
     for kill in 1..=kills {
         let deadline = Deadline::after(LIFE_MAX);
         loop {
@@ -155,14 +171,22 @@ fn written(number: usize, kind: &str) -> (String, Value) {
 
 #[test]
 fn what_others_write_into_the_store_is_found_by_selectors() {
-    let Some(server) = ControlPlane::start() else { return };
-    let (Some(store), Some(kubectl)) = (Store::of(&server), Program::Kubectl.require()) else { return };
+    find_foreign_writes(go_and_python);
+}
+
+#[test]
+#[ignore = "stage kubernetes"]
+fn what_others_write_into_the_store_reaches_kube_rs() {
+    find_foreign_writes(all_clients);
+}
+
+fn find_foreign_writes(keepers: Keepers) {
+    let server = ControlPlane::start();
+    let store = Store::of(&server);
+    let kubectl = Program::Kubectl.require();
     let folder = tempfile::tempdir().unwrap();
     let kubeconfig = keeper::kubeconfig(folder.path(), &server);
     let mut keepers = keepers(&kubeconfig);
-    if keepers.is_empty() {
-        return;
-    }
     for number in 0..48 {
         let (kind, plural) = [("ConfigMap", "configmaps"), ("Pod", "pods")][number % 2];
         let (name, object) = written(number, kind);

@@ -1,10 +1,10 @@
 //! kubectl of three generations on Keelson: what it says is what a real kube-apiserver made it say.
 //!
-//! `cargo test -p keelson-tests --test kubectl`. `keelson_tests::golden` tells what the files of this folder are.
+//! `cargo test -p keelson-tests --test processes kubectl::`. `keelson_tests::golden` tells what the files of this folder are.
 //!
 //! To record again, after a change of the commands or of the pinned release:
 //! `tests/peers/build.sh etcd kube-apiserver kubectl kubectl-1.25 kubectl-1.29 kube-peer`, then
-//! `KEELSON_TEST_RECORD=1 cargo test -p keelson-tests --test kubectl`.
+//! `KEELSON_TEST_RECORD=1 cargo test -p keelson-tests --test processes kubectl:: -- --include-ignored`.
 
 mod definitions;
 
@@ -40,11 +40,13 @@ fn add_kinds(folder: &Path) {
 }
 
 #[test]
+#[ignore = "stage kubernetes"]
 fn kubectl_1_25_says_what_it_says_on_the_real_server() {
     SUITE.hold("1.25", &[("kubectl", Program::Kubectl125)]);
 }
 
 #[test]
+#[ignore = "stage kubernetes"]
 fn kubectl_1_29_says_what_it_says_on_the_real_server() {
     SUITE.hold("1.29", &[("kubectl", Program::Kubectl129)]);
 }

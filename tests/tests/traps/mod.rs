@@ -1,6 +1,6 @@
 //! Named tests for the traps of the etcd API: each records what real etcd 3.7.3 does and holds the server under test to it.
 //!
-//! `cargo test -p keelson-tests --test traps`. Every test runs against etcd first: an expectation that etcd does not meet is
+//! `cargo test -p keelson-tests --test processes traps::`. Every test runs against etcd first: an expectation that etcd does not meet is
 //! a wrong expectation. One file per group.
 
 mod auth;
@@ -26,7 +26,6 @@ use std::time::Duration;
 use keelson_proto::etcdserverpb as pb;
 use keelson_tests::client::Client;
 use keelson_tests::cluster::{Cluster, Kind, Options, READY_WAIT};
-use keelson_tests::missing::{Feature, lacks};
 use tonic::{Code, Status};
 
 /// A test that takes longer is stuck. It is above the limits of single waits, which say what they wait for.
@@ -39,23 +38,13 @@ fn options(kind: Kind, size: usize) -> Options {
 
 /// Runs `test` on a fresh cluster of each server.
 async fn on_each(size: usize, flags: &[&str], test: impl AsyncFn(&Cluster)) {
-    for kind in Kind::each(&[]) {
+    for kind in Kind::each() {
         let flags: Vec<String> = flags.iter().map(|flag| (*flag).to_owned()).collect();
         let cluster = Cluster::start(options(kind, size).flag_all(&flags)).await.expect("the servers start");
         println!("{kind:?}");
         let ended = tokio::time::timeout(TEST_WAIT, test(&cluster)).await;
         assert!(ended.is_ok(), "{kind:?}: no end within {TEST_WAIT:?}");
     }
-}
-
-/// Like [`alone`], for servers that have the feature.
-async fn alone_with(feature: Feature, test: impl AsyncFn(Client)) {
-    on_each(1, &[], async |cluster| {
-        if !lacks(cluster, feature).await {
-            test(Client::for_streams(&cluster.member(0).client_url())).await;
-        }
-    })
-    .await;
 }
 
 /// Runs `test` with a client of a fresh single server of each kind.

@@ -1,9 +1,5 @@
 //! Encryption at rest: compatible with upstream, and invisible to the layers above.
 
-#[path = "../common/clock.rs"]
-mod clock;
-#[path = "../common/mod.rs"]
-mod common;
 mod plugin;
 
 use std::sync::Arc;
@@ -18,6 +14,9 @@ use keelson_apiserver::store::encryption::{EncryptedStore, Reencrypted, Rules};
 use keelson_apiserver::store::memory::Memory;
 use keelson_apiserver::store::{At, Change, Keys, Range, Store, StoreEvent};
 use serde_json::{Value, json};
+
+use crate::clock;
+use crate::common;
 
 /// Where the recorded configurations have the plug-in.
 const RECORDED_SOCKET: &str = "/run/kms.sock";

@@ -1,6 +1,6 @@
 //! What becomes of workloads in the whole program, as kubectl shows it: controllers, scheduler and simulated nodes together.
 //!
-//! `cargo test -p keelson-tests --test workloads`. Texts are those of upstream's sources, and of a real kube-apiserver where it gives
+//! `cargo test -p keelson-tests --test processes workloads::`. Texts are those of upstream's sources, and of a real kube-apiserver where it gives
 //! them. What each controller does in which case is tested in `controlplane/controllers`, in simulated time; so are nodes that fall
 //! silent, whose times are minutes that no flag shortens, and a watch of pods that is held back.
 
@@ -32,16 +32,16 @@ use keelson_tests::kubectl::Kubectl;
 use keelson_tests::peers::Program;
 use serde_json::{Value, json};
 
-const LOOK_PAUSE: Duration = Duration::from_millis(50);
+const LOOK_PAUSE: Duration = keelson_tests::kubectl::LOOK_PAUSE;
 
-/// A server with so many nodes that takes pods, and kubectl for it. `None` means "skip", with the reason printed.
+/// A server with so many nodes that takes pods, and kubectl for it.
 fn cluster(nodes: u32) -> Option<(ControlPlane, Kubectl)> {
     cluster_with(nodes, &[])
 }
 
 /// The same with more flags.
 fn cluster_with(nodes: u32, flags: &[String]) -> Option<(ControlPlane, Kubectl)> {
-    let program = Program::Kubectl.require()?;
+    let program = Program::Kubectl.require();
     let server = ControlPlane::start_beside(Beside::All(nodes), flags)?;
     let kubectl = Kubectl::new(&program, &server.access());
     // Pods are refused until a controller has made the account that they run as.

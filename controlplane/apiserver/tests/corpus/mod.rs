@@ -3,7 +3,7 @@
 //! How to use it, while you build a part of the API server:
 //!
 //! ```text
-//! cargo test -p keelson-apiserver --test corpus            # fails if less agrees than agreement.txt says
+//! cargo test -p keelson-apiserver --test apiserver corpus::            # fails if less agrees than agreement.txt says
 //! KEELSON_CORPUS=causes cargo test ...                     # what differs, by cause, the most frequent first
 //! KEELSON_CORPUS=causes KEELSON_CORPUS_OF='apps/v1 dep' .. # of resources whose names begin so
 //! KEELSON_CORPUS=differences KEELSON_CORPUS_OF=... ..      # each request that differs, with both answers
@@ -27,8 +27,6 @@
 //! - A response agrees when code, headers and every byte of the body are equal, apart from run-dependent values (`mask.rs`).
 //! - Every difference counts, including the known ones.
 
-#[path = "../common/mod.rs"]
-mod common;
 mod compare;
 mod exchange;
 mod generate;

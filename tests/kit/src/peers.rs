@@ -1,22 +1,21 @@
 //! Finds the programs the suites run: Keelson, the real etcd, and the foreign clients.
 //!
 //! # Invariants
-//! - A suite is skipped only with a message, and never when `KEELSON_REQUIRE_PEERS=1`.
+//! - A missing program fails the test, with the command that builds it.
+//! - The first ring fails on a peer of the third, also where the cache has it.
 
 use std::path::{Path, PathBuf};
 
-use crate::environment::{cache_folder, switch};
-
 /// The module file that pins the release of etcd and its tools.
-const PINNED: &str = include_str!("../peers/etcd/go.mod");
+const PINNED: &str = include_str!("../../peers/etcd/go.mod");
 /// The module file that pins the release of kube-apiserver and kubectl.
-const PINNED_KUBERNETES: &str = include_str!("../peers/kubernetes/go.mod");
+const PINNED_KUBERNETES: &str = include_str!("../../peers/kubernetes/go.mod");
 /// The module file that pins both releases of Helm.
-const PINNED_HELM: &str = include_str!("../peers/helm/go.mod");
+const PINNED_HELM: &str = include_str!("../../peers/helm/go.mod");
 /// The module file that pins upstream's example of an extension API server.
-const PINNED_EXTENSION: &str = include_str!("../peers/extension/go.mod");
+const PINNED_EXTENSION: &str = include_str!("../../peers/extension/go.mod");
 /// The module file that pins Prometheus.
-const PINNED_PROMETHEUS: &str = include_str!("../peers/promtool/go.mod");
+const PINNED_PROMETHEUS: &str = include_str!("../../peers/promtool/go.mod");
 
 /// A program that the tests run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,7 +26,7 @@ pub enum Program {
     Etcd,
     /// etcdctl of the same release.
     Etcdctl,
-    /// etcdctl 3.4 of the Debian package.
+    /// etcdctl of the distribution's package: 3.4 on Debian 12.
     EtcdctlDebian,
     /// etcdutl of the same release.
     Etcdutl,
@@ -76,51 +75,53 @@ pub enum Program {
 }
 
 impl Program {
-    fn remedy(self) -> &'static str {
-        match self {
-            Self::Keelson => "build it: cargo build --bin keelson, or set KEELSON_BIN",
-            Self::EtcdctlDebian => "install it: apt-get install etcd-client",
-            Self::Openssl => "install it: apt-get install openssl",
-            Self::KubeApiserver | Self::Kubectl | Self::KubePeer => {
-                "build it: tests/peers/build.sh kube-apiserver kubectl kube-peer"
-            }
-            Self::KubeControllerManager | Self::KubeScheduler => {
-                "build it: tests/peers/build.sh kube-controller-manager kube-scheduler"
-            }
-            Self::KubeScheduling => "build it: tests/peers/build.sh kube-scheduling",
-            Self::Kubectl125 | Self::Kubectl129 => "build it: tests/peers/build.sh kubectl-1.25 kubectl-1.29",
-            Self::KubeAgent | Self::KubeEnvtest => "build it: tests/peers/build.sh kube-agent kube-envtest",
-            Self::KubeExtension => "build it: tests/peers/build.sh kube-extension",
-            Self::Helm3 | Self::Helm4 => "build it: tests/peers/build.sh helm-3 helm-4",
-            Self::KubeGoClient | Self::KubeRustClient => {
-                "build it: tests/peers/build.sh kube-go-client kube-rust-client"
-            }
-            Self::Etcd
-            | Self::Etcdctl
-            | Self::Etcdutl
-            | Self::GoClient
-            | Self::RustClient
-            | Self::Promql
-            | Self::Promtool
-            | Self::Python => "build it: tests/peers/build.sh",
-        }
+    /// Its name in `tests/peers/build.sh`, or another way to get it.
+    fn peer(self) -> Result<&'static str, &'static str> {
+        Ok(match self {
+            Self::Keelson => return Err("cargo build --bin keelson, or set KEELSON_BIN"),
+            Self::Openssl => return Err("apt-get install openssl"),
+            Self::Etcd => "etcd",
+            Self::Etcdctl => "etcdctl",
+            Self::EtcdctlDebian => "etcdctl-debian",
+            Self::Etcdutl => "etcdutl",
+            Self::KubeApiserver => "kube-apiserver",
+            Self::KubeControllerManager => "kube-controller-manager",
+            Self::KubeScheduler => "kube-scheduler",
+            Self::Kubectl => "kubectl",
+            Self::Kubectl125 => "kubectl-1.25",
+            Self::Kubectl129 => "kubectl-1.29",
+            Self::Helm3 => "helm-3",
+            Self::Helm4 => "helm-4",
+            Self::KubePeer => "kube-peer",
+            Self::KubeScheduling => "kube-scheduling",
+            Self::GoClient => "go-client",
+            Self::RustClient => "rust-client",
+            Self::KubeGoClient => "kube-go-client",
+            Self::KubeRustClient => "kube-rust-client",
+            Self::KubeAgent => "kube-agent",
+            Self::KubeEnvtest => "kube-envtest",
+            Self::KubeExtension => "kube-extension",
+            Self::Promql => "promql",
+            Self::Promtool => "promtool",
+            Self::Python => "python",
+        })
     }
 
     /// Where the program is, if it is there.
-    pub fn find(self) -> Option<PathBuf> {
+    fn find(self) -> Option<PathBuf> {
         let path = match self {
             Self::Keelson => keelson()?,
             Self::Etcd => std::env::var_os("KEELSON_TEST_ETCD").map_or_else(|| pinned("etcd"), PathBuf::from),
             Self::Etcdctl => pinned("etcdctl"),
             Self::Etcdutl => pinned("etcdutl"),
-            Self::EtcdctlDebian => PathBuf::from("/usr/bin/etcdctl"),
+            Self::EtcdctlDebian => cache_folder().join("peers/etcdctl-debian/etcdctl"),
             Self::Openssl => PathBuf::from("/usr/bin/openssl"),
             Self::KubeApiserver => pinned_kubernetes("kube-apiserver"),
             Self::KubeControllerManager => pinned_kubernetes("kube-controller-manager"),
             Self::KubeScheduler => pinned_kubernetes("kube-scheduler"),
             Self::Kubectl => pinned_kubernetes("kubectl"),
-            Self::Kubectl125 => old_kubectl(include_str!("../peers/kubectl/1.25/go.mod")),
-            Self::Kubectl129 => old_kubectl(include_str!("../peers/kubectl/1.29/go.mod")),
+            Self::Kubectl125 => old_kubectl(include_str!("../../peers/kubectl/1.25/go.mod")),
+            Self::Kubectl129 => old_kubectl(include_str!("../../peers/kubectl/1.29/go.mod")),
             Self::Helm3 => helm(3),
             Self::Helm4 => helm(4),
             Self::KubePeer => cache_folder().join("peers/kube-peer/keelson-kube-peer"),
@@ -139,18 +140,32 @@ impl Program {
         path.is_file().then_some(path)
     }
 
-    /// Where the program is; `None` means "skip", with the reason printed.
+    /// Where the program is.
     ///
     /// # Panics
-    /// If it is missing and peers are required.
-    pub fn require(self) -> Option<PathBuf> {
-        let found = self.find();
-        if found.is_none() {
-            let message = format!("{self:?} is missing ({})", self.remedy());
-            assert!(!switch("KEELSON_REQUIRE_PEERS"), "{message}");
-            println!("SKIPPED: {message}");
+    /// If it is missing, or `scripts/test` has not named it in `KEELSON_TEST_PEERS`.
+    pub fn require(self) -> PathBuf {
+        if let (Ok(peer), Ok(allowed)) = (self.peer(), std::env::var("KEELSON_TEST_PEERS")) {
+            assert!(
+                allowed.split_whitespace().any(|name| name == peer),
+                r#"the first ring does not build {peer}: mark this test #[ignore = "stage kubernetes"]"#
+            );
         }
-        found
+        self.find().unwrap_or_else(|| match self.peer() {
+            Ok(peer) => panic!("{self:?} is missing; build it: tests/peers/build.sh {peer}"),
+            Err(remedy) => panic!("{self:?} is missing; get it: {remedy}"),
+        })
+    }
+}
+
+/// The cache folder that `tests/peers/build.sh` fills.
+pub fn cache_folder() -> PathBuf {
+    if let Some(folder) = std::env::var_os("KEELSON_CACHE") {
+        return PathBuf::from(folder);
+    }
+    match std::env::var_os("XDG_CACHE_HOME") {
+        Some(folder) => PathBuf::from(folder).join("keelson"),
+        None => PathBuf::from(std::env::var_os("HOME").unwrap_or_default()).join(".cache/keelson"),
     }
 }
 

@@ -6,7 +6,7 @@
 //! preemption every candidate with its victims, and the choice among them.
 //!
 //! ```text
-//! cargo test -p keelson-scheduler --test upstream
+//! cargo test -p keelson-scheduler --test scheduler upstream::
 //! KEELSON_SCHEDULING=live KEELSON_SCHEDULING_SEED=7 ...    # other cases, decided by both
 //! KEELSON_SCHEDULING=record ...                            # record again: another generator, or a new release
 //! KEELSON_SCHEDULING_KEEP=FOLDER ...                       # keep the cases that differ, as input for tests/peers/scheduler

@@ -1,6 +1,6 @@
 //! The server under test beside real etcd: random operations in lockstep, every answer compared.
 //!
-//! `cargo test -p keelson-tests --test differential`. More: `KEELSON_DIFF_OPS` (operations in all), `KEELSON_DIFF_SEED` (first
+//! `cargo test -p keelson-tests --test processes differential::`. More: `KEELSON_DIFF_OPS` (operations in all), `KEELSON_DIFF_SEED` (first
 //! seed), `KEELSON_DIFF_EPISODE` (operations on one pair of servers), `KEELSON_DIFF_PAIRS` (pairs at a time).
 //! A failure prints its seed, the reduced operations and both answers; repeat it with
 //! `KEELSON_DIFF_SEED=<seed> KEELSON_DIFF_OPS=1`.
@@ -14,9 +14,7 @@ use keelson_tests::cluster::Kind;
 use keelson_tests::differential::generate::{Profile, TXN_OPS_MAX, generate};
 use keelson_tests::differential::run::{Sides, Tally, run};
 use keelson_tests::differential::shrink::shrink;
-use keelson_tests::environment::{number, switch};
-use keelson_tests::missing::{Feature, listed};
-use keelson_tests::peers::Program;
+use keelson_tests::environment::{number, sized, switch};
 use tokio::task::JoinSet;
 
 async fn episode(sides: Sides, profile: Profile, seed: u64, count: usize) -> Result<Tally, String> {
@@ -33,8 +31,8 @@ async fn episode(sides: Sides, profile: Profile, seed: u64, count: usize) -> Res
     }
 }
 
-async fn compare(profile: Profile, size: usize, total: usize, first_seed: u64) -> Option<Tally> {
-    Some(compare_sides(Sides::subject(size)?, profile, total, first_seed).await)
+async fn compare(profile: Profile, size: usize, total: usize, first_seed: u64) -> Tally {
+    compare_sides(Sides::subject(size), profile, total, first_seed).await
 }
 
 /// Fails with every difference of the runs that are started before the first is found.
@@ -87,9 +85,13 @@ fn exercised(tally: &Tally, wanted: &[(&str, usize)]) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn random_operations_get_equal_answers() {
-    let run =
-        compare(Profile::Store, 1, number("KEELSON_DIFF_OPS", 100_000), number("KEELSON_DIFF_SEED", 1)).await;
-    let Some(tally) = run else { return };
+    let tally = compare(
+        Profile::Store,
+        1,
+        sized("KEELSON_DIFF_OPS", 15_000, 100_000),
+        number("KEELSON_DIFF_SEED", 1),
+    )
+    .await;
     let wanted = [
         ("Put", 1000),
         ("Delete", 300),
@@ -111,28 +113,20 @@ async fn random_operations_get_equal_answers() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn random_operations_with_authentication_get_equal_answers() {
-    if listed(Kind::subject(), Feature::Auth) {
-        println!("SKIPPED: Keelson does not have authentication yet");
-        return;
-    }
-    let total = number("KEELSON_DIFF_AUTH_OPS", 10_000);
-    let run = compare(Profile::Auth, 1, total, number("KEELSON_DIFF_SEED", 1_000_000)).await;
-    let Some(tally) = run else { return };
+    let total = sized("KEELSON_DIFF_AUTH_OPS", 5_000, 10_000);
+    let tally = compare(Profile::Auth, 1, total, number("KEELSON_DIFF_SEED", 1_000_000)).await;
     exercised(&tally, &[("permission denied", 200), ("user name is empty", 200), ("invalid auth token", 20)]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn random_operations_on_three_members_get_equal_answers() {
-    let total = number("KEELSON_DIFF_CLUSTER_OPS", 5_000);
+    let total = sized("KEELSON_DIFF_CLUSTER_OPS", 2_000, 5_000);
     compare(Profile::Store, 3, total, number("KEELSON_DIFF_SEED", 2_000_000)).await;
 }
 
 /// The comparison can fail: two etcds of which one allows one operation less in a transaction.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_planted_difference_is_found_and_reduced_to_one_operation() {
-    if Program::Etcd.require().is_none() {
-        return;
-    }
     let flag = format!("--max-txn-ops={}", TXN_OPS_MAX - 1);
     let sides =
         Sides { left: Kind::Etcd, right: Kind::Etcd, size: 1, left_flags: vec![flag], flags: Vec::new() };

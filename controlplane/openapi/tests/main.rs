@@ -1,0 +1,6 @@
+//! The integration tests of this crate, as one program: each program compiles and links the crate's generic code again.
+
+mod wire;
+
+mod custom;
+mod merged;

@@ -1,0 +1,4 @@
+//! The integration tests of this crate, as one program: each program compiles and links the crate's generic code again.
+
+mod boot;
+mod keys;

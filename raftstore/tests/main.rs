@@ -1,0 +1,8 @@
+//! The integration tests of this crate, as one program: each program compiles and links the crate's generic code again.
+
+mod common;
+
+mod cluster;
+mod grpc;
+mod sim;
+mod sole;

@@ -1,0 +1,32 @@
+//! The suites on real processes, as one program. `scripts/lib/inventory.sh` assigns each to a stage.
+
+mod bad_input;
+mod clients;
+mod concurrent;
+mod containers;
+mod controllers;
+mod corruption;
+mod crash;
+mod ctl;
+mod diagnoses;
+mod differential;
+mod discovery;
+mod envtest;
+mod etcdctl;
+mod extensions;
+mod flags;
+mod helm;
+mod informers;
+mod kubectl;
+mod kubernetes;
+mod membership;
+mod migrate;
+mod monitoring;
+mod recover;
+mod servers;
+mod snapshot;
+mod tls;
+mod tracing;
+mod traps;
+mod upgrade;
+mod workloads;

@@ -1,0 +1,8 @@
+//! The integration tests of this crate, as one program: each program compiles and links the crate's generic code again.
+
+mod support;
+
+mod bounds;
+mod guarantees;
+mod model;
+mod replies;
