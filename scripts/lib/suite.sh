@@ -20,12 +20,10 @@ programs=$(awk -F '\t' -v selection="$selection" -v only="$*" '
 
 # launch [NAME=VALUE] COMMAND...
 launch() {
-  if [ -n "${KEELSON_TEST_SUDO:-}" ]; then
-    # Keelson acts for the user that these variables name.
-    sudo --non-interactive --preserve-env env -u SUDO_UID -u SUDO_GID -u SUDO_USER "PATH=$PATH:/usr/sbin" "HOME=$HOME" "$@"
-  else
-    env "$@"
-  fi
+  # Keelson would act for the user that sudo names.
+  set -- env -u SUDO_UID -u SUDO_GID -u SUDO_USER "PATH=$PATH:/usr/sbin" "HOME=$HOME" "$@"
+  [ -z "${KEELSON_TEST_SUDO:-}" ] || set -- sudo --non-interactive --preserve-env "$@"
+  "$@"
 }
 
 # run PROGRAM FOLDER FILE TEST...

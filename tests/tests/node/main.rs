@@ -3,7 +3,6 @@
 //! # Invariants
 //! - The program runs in a world (`tests/node/world`) and leaves nothing on the machine.
 //! - Tests share one cluster and have a namespace each. A test that disturbs the node has a world of its own.
-//! - A test is skipped only if `skipped.txt` lists it.
 
 mod harness;
 
