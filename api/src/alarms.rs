@@ -31,6 +31,7 @@ const LOOKS_AGREE: u32 = 2;
 impl AppState {
     /// Raises the alarm that stops what takes space, for this member, unless it is raised.
     pub async fn raise_no_space(&self, timeout: Duration) {
+        let _raising = self.space_alarm.read().await;
         let alarm = self.own_alarm(AlarmKind::NoSpace);
         if self.view().has_alarm(alarm) {
             return;
@@ -62,7 +63,7 @@ impl AppState {
             self.clock.sleep(LOOK_EVERY).await;
             self.stand_aside().await;
             may_be_marked |= self.view().has_alarm(self.own_alarm(AlarmKind::NoSpace));
-            looks = if may_be_marked && self.may_take_back() { looks + 1 } else { 0 };
+            looks = if may_be_marked && self.may_take_back(&*self.view()) { looks + 1 } else { 0 };
             if looks >= LOOKS_AGREE {
                 looks = 0;
                 may_be_marked = !self.take_back().await;
@@ -105,27 +106,32 @@ impl AppState {
     }
 
     /// Whether the alarm, if it is raised, is this member's own and not needed any more.
-    fn may_take_back(&self) -> bool {
-        let view = self.view();
+    fn may_take_back(&self, view: &dyn View) -> bool {
         if !view.has_alarm(self.own_alarm(AlarmKind::NoSpace)) {
             return true;
         }
         self.options.no_space_clears_itself
             && self.quota.has_ample_room(self)
             && !self.disk_is_full.load(Ordering::Relaxed)
-            && self.is_marked(&*view)
+            && self.is_marked(view)
     }
 
     /// Takes the alarm back, and the row; true once both are gone.
     async fn take_back(&self) -> bool {
+        let Ok(_alone) = self.space_alarm.try_write() else { return false };
         let alarm = self.own_alarm(AlarmKind::NoSpace);
         let view = self.view();
+        // It may have been raised since the last look.
+        if !self.may_take_back(&*view) {
+            return false;
+        }
         let raised = view.has_alarm(alarm);
         if !raised && !self.is_marked(&*view) {
             return true;
         }
         let unmark = Command::MetaSet { key: self.mark_row(), value: Bytes::new() };
-        for command in [Command::AlarmClear(alarm), unmark] {
+        // Clearing an alarm that is not raised could hit one that a client is raising.
+        for command in raised.then_some(Command::AlarmClear(alarm)).into_iter().chain([unmark]) {
             let timeout = self.options.request_timeout();
             if let Err(error) = self.consensus.propose(&command, timeout, None).await {
                 tracing::warn!(%error, "cannot take back the space alarm; trying again");

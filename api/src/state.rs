@@ -27,7 +27,7 @@ use keelson_raftstore::{
     consensus::{ApplyObserver, CallHandler, Consensus},
     lane::{Lane, LaneEnd},
 };
-use tokio::sync::watch;
+use tokio::sync::{RwLock, watch};
 use tonic::Status;
 
 use crate::{
@@ -95,6 +95,8 @@ pub struct Inner {
     pub(crate) quota: Quota,
     /// The disk has too little room for more writes, as whoever watches it last said.
     pub(crate) disk_is_full: AtomicBool,
+    /// Shared by those who raise the space alarm, exclusive to take it back: each takes two commands, which must not interleave.
+    pub(crate) space_alarm: RwLock<()>,
     pub(crate) tokens: Tokens,
     pub(crate) passwords: Passwords,
     gates: [Gate; 2],
@@ -151,6 +153,7 @@ impl AppState {
             leases,
             quota,
             disk_is_full: AtomicBool::new(false),
+            space_alarm: RwLock::new(()),
             gates,
             snapshot_gate: Gate::new(1),
             lifecycle: watch::Sender::new(Lifecycle::default()),

@@ -117,6 +117,8 @@ pub(crate) struct Cluster {
 
 /// What a test decides.
 pub(crate) struct Control {
+    /// A command that enters the log just before the next proposal.
+    pub(crate) overtaking: Option<Command>,
     pub(crate) leader: Option<u64>,
     pub(crate) term: u64,
     pub(crate) members: Members,
@@ -143,6 +145,7 @@ impl Cluster {
             store: Mutex::new(store),
             clock: Arc::new(ManualClock(watch::Sender::new(Duration::from_secs(1000)))),
             control: Mutex::new(Control {
+                overtaking: None,
                 leader: Some(members[0]),
                 term: TERM,
                 members: Members { members: members.iter().map(member).collect() },
@@ -338,6 +341,10 @@ impl Consensus for Fake {
         }
         if leader.is_none() {
             return Proposal::refused(ProposeError::Timeout(TimeoutCause::LeaderFailed));
+        }
+        let overtaking = cluster.control.lock().overtaking.take();
+        if let Some(other) = overtaking {
+            cluster.apply(&other);
         }
         let (sender, receiver) = oneshot::channel();
         let _ = sender.send(Ok(cluster.apply(command)));

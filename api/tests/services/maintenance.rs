@@ -249,6 +249,19 @@ async fn a_space_alarm_of_a_client_or_without_leave_stays() {
 }
 
 #[tokio::test]
+async fn the_cleanup_after_a_disarmed_alarm_spares_a_new_one() {
+    use keelson_mvcc::types::{Alarm, AlarmKind, Command};
+    let member = Member::alone_with(|options| options.quota_bytes = 6000).await;
+    fill(&member).await;
+    pass(&member, 2).await;
+    alarms(&member, alarm(2, 1, 1)).await;
+    member.control().overtaking = Some(Command::AlarmRaise(Alarm { member: 1, kind: AlarmKind::NoSpace }));
+    pass(&member, 10).await;
+    assert!(member.control().overtaking.is_none(), "the cleanup has proposed nothing");
+    assert_eq!(alarms(&member, alarm(0, 0, 0)).await.len(), 1);
+}
+
+#[tokio::test]
 async fn a_damaged_member_of_several_answers_no_reads_and_gives_leadership_away() {
     let cluster = Cluster::new(&[1, 2]);
     let (damaged, sound) = (cluster.serve(1, |_| {}).await, cluster.serve(2, |_| {}).await);
