@@ -25,8 +25,8 @@ use tokio::task::JoinSet;
 
 use super::nemesis::{Fault, Nemesis};
 use super::users::{CHANGING, STEADY, Users};
-use super::{PODS, await_rollout, deploy, five_world, judge};
-use crate::harness::{Api, Machines, block_on, items, text, until};
+use super::{PODS, await_rollout, deploy, judge};
+use crate::harness::{Api, Machines, block_on, items, text, until, weighted_world};
 
 const SERVER_FLAGS: &[&str] = &[
     "--runtime=containerd",
@@ -43,7 +43,7 @@ const WORKER_PAUSE: Duration = Duration::from_millis(100);
 #[test]
 #[ignore = "stage machines"]
 fn no_write_is_lost_and_no_pod_doubled_under_faults() {
-    five_world(1, || {
+    weighted_world(1, || {
         let seed = number("KEELSON_TEST_SEED", 7);
         let machines = Machines::five(SERVER_FLAGS, Some(DISK_MIB));
         let api = machines.api("m1");

@@ -12,25 +12,17 @@ use std::process::Stdio;
 
 use serde_json::{Value, json};
 
-use crate::harness::{Api, BUSYBOX, Machines, items, until, weigh, weighted_world};
+use crate::harness::{Api, BUSYBOX, Machines, items, until, weighted_world};
 
 const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/default/deployments";
 const PODS: &str = "/api/v1/namespaces/default/pods";
 const SERVICES: &str = "/api/v1/namespaces/default/services";
-/// The share of the processors that the three tests get together, in threads outside their worlds.
-const SHARE: u32 = 4;
 
 /// A web server that responds with its version and name. At SIGTERM it closes its port at once and finishes the requests that it has.
 const SERVE: &str = r#"echo $VERSION $HOSTNAME >/tmp/index.html
     httpd -f -p 8080 -h /tmp &
     trap 'kill $!; wait; while pidof httpd; do sleep 0.05; done; exit 0' TERM
     wait"#;
-
-/// Runs a test in a world of its own, with a weight among the three.
-fn five_world(weight: u32, body: impl FnOnce()) {
-    weigh(SHARE);
-    weighted_world(weight, body);
-}
 
 /// Creates a Deployment of web servers at version 0, and returns its NodePort Service.
 fn deploy(api: &Api, name: &str, replicas: u32) -> Value {
@@ -83,7 +75,7 @@ fn await_rollout(api: &Api, name: &str) {
 #[test]
 #[ignore = "stage machines"]
 fn the_story_of_the_manual_runs() {
-    five_world(1, || {
+    weighted_world(1, || {
         let machines = Machines::new();
         let mut story = machines.script("five-machines");
         let status = story.arg(machines.archive()).stdin(Stdio::null()).status().expect("the script starts");

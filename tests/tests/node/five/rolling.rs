@@ -21,8 +21,8 @@ use keelson_tests::clock::{now, pause_thread};
 use keelson_tests::environment::sized;
 use serde_json::Value;
 
-use super::{DEPLOYMENTS, PODS, SERVICES, await_rollout, deploy, five_world, to_version};
-use crate::harness::{Api, Machines, block_on, has_condition, pod, text, until};
+use super::{DEPLOYMENTS, PODS, SERVICES, await_rollout, deploy, to_version};
+use crate::harness::{Api, Machines, block_on, has_condition, pod, text, until, weighted_world};
 
 /// Among the three tests. A pod waits only 2 s for the other nodes, so these must get a processor when they need one.
 const WEIGHT: u32 = 2;
@@ -142,7 +142,7 @@ fn client_pod(machines: &Machines, api: &Api, node: &str) -> PathBuf {
 #[test]
 #[ignore = "stage machines"]
 fn no_request_is_lost_in_rolling_updates() {
-    five_world(WEIGHT, || {
+    weighted_world(WEIGHT, || {
         // With the long election timeout, a request outlasts a busy machine.
         let machines = Machines::five(&["--heartbeat-interval=1000", "--election-timeout=10000"], None);
         let api = machines.api("m2");

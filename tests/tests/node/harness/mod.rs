@@ -34,7 +34,7 @@ pub(crate) use self::{
     namespace::Namespace,
     process::Process,
     proxy::Call,
-    world::{own_world, weigh, weighted_world},
+    world::{own_world, weighted_world},
 };
 
 /// The node's name and address, as `tests/node/world` sets them.

@@ -20,6 +20,8 @@ use super::tools;
 const INSIDE: &str = "KEELSON_TEST_WORLD_OF";
 /// Tests mostly wait, so more of them run at a time than there are processors.
 const THREADS: &str = "8";
+/// The weight of the whole program beside other stages. With that of one thread, the shared cluster starves beside the tests' own worlds.
+const SHARE: u32 = 4;
 
 /// The standard test harness has no hook before its threads start, so this one runs before `main`.
 #[used]
@@ -30,6 +32,9 @@ extern "C" fn enter() {
     let line = std::fs::read("/proc/self/cmdline").expect("the command line");
     let words = line.strip_suffix(&[0]).unwrap_or(&line).split(|byte| *byte == 0);
     let arguments: Vec<&OsStr> = words.skip(1).map(OsStr::from_bytes).collect();
+    if env::var_os(INSIDE).is_some_and(|test| test.is_empty()) {
+        weigh(SHARE);
+    }
     // Neither flag runs a test.
     if env::var_os(INSIDE).is_some() || arguments.iter().any(|word| *word == "--list" || *word == "--bench") {
         return;
@@ -81,7 +86,7 @@ pub(crate) fn weighted_world(threads: u32, body: impl FnOnce()) {
 }
 
 /// Gives this world the share of the processors that so many threads beside it have.
-pub(crate) fn weigh(threads: u32) {
+fn weigh(threads: u32) {
     for (file, weight) in [("cpu/cpu.shares", 1024), ("cpu.weight", 100)] {
         // One of them exists, and cgroup v2 may refuse the write.
         let file = std::fs::File::options().write(true).open(format!("/sys/fs/cgroup/{file}"));
