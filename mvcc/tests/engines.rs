@@ -246,6 +246,7 @@ fn a_failed_compaction_is_not_taken_for_done() {
 
 #[cfg(feature = "rocks")]
 #[test]
+#[ignore = "stage integration"]
 fn a_slice_that_finds_no_room_is_tried_again() {
     use keelson_mvcc::{RocksEngine, RocksOptions};
     let Some(disk) = keelson_testkit::rerun::on_small_disk(64) else { return };

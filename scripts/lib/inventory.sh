@@ -21,7 +21,7 @@ sed -n 's|.*"manifest_path":"\([^"]*\)Cargo.toml","target":{"kind":\["\([a-z]*\)
   LC_ALL=C sort -u | while IFS=$(printf '\t') read -r kind program folder file; do
   printf 'program\t%s\t%s\t./%s\t%s\n' "$kind" "$program" "${folder#"$root"}" "$file"
   # With --bench the harness runs no test and, unlike with --list, prints the reasons.
-  { "$file" --list --ignored && "$file" --bench --color=never; } </dev/null || echo broken
+  { "$file" --list | sed -n 's/.*: test$/listed/p' && "$file" --list --ignored && "$file" --bench --color=never; } </dev/null || echo broken
 done | awk -F '\t' -v OFS='\t' '
   function refuse(problem) { print "error: " program ": " problem >"/dev/stderr"; status = 1 }
   BEGIN {
@@ -30,6 +30,7 @@ done | awk -F '\t' -v OFS='\t' '
   }
   NR == FNR { if (sub(/.*suite\.sh /, "")) known[$0]; next }
   $1 == "program" { kind = $2; program = $3; folder = $4; file = $5; next }
+  /^listed$/ { unassigned[program]++ }
   /^broken$/ { refuse("cannot list its tests") }
   sub(/: test$/, "") { ignored[file, $0] }
   /^test .* \.\.\. ignored/ {
@@ -40,7 +41,11 @@ done | awk -F '\t' -v OFS='\t' '
     else if ((file, test) in ignored) stage = sub(/.* ignored, stage /, "") ? $0 : ""
     else stage = kind != "test" ? "unit" : program == "processes" ? of[suite] : program == "node" ? "node" : "integration"
     if (stage != "-" && !(stage in known)) refuse(test " is in no stage; scripts/lib/inventory.sh says how to give it one")
+    unassigned[program]--
     print stage, program, test, folder, file
   }
-  END { exit status }
+  END {
+    for (program in unassigned) if (unassigned[program]) refuse("--list and --bench name different tests; check what the harness prints")
+    exit status
+  }
 ' scripts/lib/stages.txt -

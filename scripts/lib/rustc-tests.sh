@@ -1,8 +1,8 @@
 #!/bin/sh
 # The compiler of the stage `build`: RUSTC_WRAPPER, which cargo calls with the compiler as the first argument.
 #
-# Most test programs run for a second, so they are not optimised. The libraries and the
-# program that they call are. Cargo's profiles cannot tell a test program from its library.
+# Most test programs run for a second, so they are not optimised. The libraries that they call follow the profile.
+# Cargo's profiles cannot tell a test program from its library.
 set -eu
 
 case ${CARGO_CRATE_NAME:-} in

@@ -77,6 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "stage unit"]
     fn only_this_machine_is_reached() {
         if isolate().is_none() {
             return;

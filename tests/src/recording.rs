@@ -1,4 +1,4 @@
-//! What a real kube-apiserver did in a test of the third ring, kept for its twin in the first.
+//! Recordings of a real kube-apiserver, written by a test of the third ring and read by its twin in the first.
 //!
 //! # Invariants
 //! - Only tests that run the real server write one, with `KEELSON_TEST_RECORD=1`.
@@ -15,12 +15,12 @@ pub struct Recording(pub &'static str);
 
 #[allow(clippy::missing_panics_doc)] // Both panic where the file cannot be used.
 impl Recording {
-    /// What the real server did.
+    /// The recorded responses.
     pub fn read<T: DeserializeOwned>(&self) -> T {
         serde_json::from_slice(&std::fs::read(self.path()).expect(self.0)).expect(self.0)
     }
 
-    /// Keeps what the real server has just done, if this run records.
+    /// Writes the real server's responses, if this run records.
     pub fn offer(&self, observed: &impl Serialize) {
         if switch("KEELSON_TEST_RECORD") {
             std::fs::write(self.path(), serde_json::to_string_pretty(observed).expect("JSON") + "\n")

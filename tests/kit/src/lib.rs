@@ -1,4 +1,4 @@
-//! What tests need of the machine: [`peers`], a process or a disk of their own ([`rerun`]), and [`skip`] where it cannot be had.
+//! Test support: [`peers`], a process or a disk for one test ([`rerun`]), and counted skips ([`skip`]).
 //!
 //! # Invariants
 //! - A missing peer fails the test. Only what cannot be installed, such as root, is a reason to skip.
@@ -8,7 +8,7 @@ pub mod peers;
 pub mod rerun;
 
 use std::fs::File;
-use std::io::{self, Write};
+use std::io::Write;
 
 /// The name of the calling test, which the harness gives to its thread.
 ///
@@ -25,14 +25,13 @@ pub fn test_name() -> String {
 /// `KEELSON_TEST_SKIPS`.
 ///
 /// # Panics
-/// If that file cannot be written.
+/// Without that file, since nothing would count the skip.
 pub fn skip(need: &str) {
     let test = test_name();
-    // Unlike `eprintln!`, this is not captured.
-    writeln!(io::stderr(), "SKIPPED {test}: it needs {need}").ok();
-    if let Some(path) = std::env::var_os("KEELSON_TEST_SKIPS") {
-        let mut file = File::options().create(true).append(true).open(path).expect("the list of skips");
-        // One write, since other tests append too.
-        file.write_all(format!("{test}\t{need}\n").as_bytes()).expect("the list of skips");
-    }
+    let Some(path) = std::env::var_os("KEELSON_TEST_SKIPS") else {
+        panic!("{test} needs {need}; scripts/test counts it as skipped");
+    };
+    let mut file = File::options().create(true).append(true).open(path).expect("the list of skips");
+    // One write, since other tests append too.
+    file.write_all(format!("{test}\t{need}\n").as_bytes()).expect("the list of skips");
 }

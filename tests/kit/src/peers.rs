@@ -107,7 +107,7 @@ impl Program {
         })
     }
 
-    /// Where the program is, if it is there.
+    /// The program's path, if it exists.
     fn find(self) -> Option<PathBuf> {
         let path = match self {
             Self::Keelson => keelson()?,
@@ -140,7 +140,7 @@ impl Program {
         path.is_file().then_some(path)
     }
 
-    /// Where the program is.
+    /// The program's path.
     ///
     /// # Panics
     /// If it is missing, or `scripts/test` has not named it in `KEELSON_TEST_PEERS`.

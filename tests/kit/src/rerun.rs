@@ -75,6 +75,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "stage unit"]
     fn a_small_disk_is_full_at_its_size() {
         let Some(disk) = on_small_disk(1) else { return };
         let error = std::fs::write(disk.join("file"), vec![0; 2 << 20]).unwrap_err();

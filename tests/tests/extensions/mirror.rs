@@ -1,4 +1,4 @@
-//! The part of the server in front, for the first ring, which does not compile upstream's example.
+//! The aggregation layer, for the first ring, which does not compile upstream's example.
 //!
 //! The extension server here (`tests/clients/kubernetes/go/mirror.go`) answers each request with a description of it.
 

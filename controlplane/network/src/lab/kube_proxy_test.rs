@@ -35,6 +35,7 @@ struct Side {
 }
 
 #[test]
+#[ignore = "stage unit"]
 fn every_feature_of_a_service_has_the_answers_of_kube_proxy() {
     let folder = PathBuf::from(std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or_default());
     let path = folder.join("recorded/kube-proxy.jsonl");

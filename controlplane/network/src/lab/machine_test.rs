@@ -39,6 +39,7 @@ fn snapshot() -> String {
 }
 
 #[test]
+#[ignore = "stage unit"]
 fn pods_pass_dockers_forward_policy_and_other_firewalls_are_reported() {
     let Some(mut lab) = Lab::started() else { return };
     let [a, _b] = ["a", "b"].map(|name| lab.pod(name));
@@ -57,6 +58,7 @@ fn pods_pass_dockers_forward_policy_and_other_firewalls_are_reported() {
 }
 
 #[test]
+#[ignore = "stage unit"]
 fn teardown_leaves_the_machine_as_it_was() {
     let Some(mut lab) = Lab::new() else { return };
     add_firewall(FILTER, "FORWARD", Point::Forward);
@@ -106,6 +108,7 @@ fn teardown_leaves_the_machine_as_it_was() {
 }
 
 #[test]
+#[ignore = "stage unit"]
 fn teardown_leaves_forwarding_on_for_an_engine_that_came_later() {
     let Some(lab) = Lab::started() else { return };
     ip("link add docker0 type bridge");
@@ -114,6 +117,7 @@ fn teardown_leaves_forwarding_on_for_an_engine_that_came_later() {
 }
 
 #[test]
+#[ignore = "stage unit"]
 fn each_part_steps_aside_for_a_foreign_one_and_returns() {
     let Some(mut lab) = Lab::started() else { return };
     assert_eq!(tables(), set(["keelson", "keelson-pods"]));

@@ -132,6 +132,7 @@ fn ready_agent(lab: &Lab, service: Value) -> Agent {
 }
 
 #[test]
+#[ignore = "stage unit"]
 fn the_cni_configuration_waits_for_the_pod_cidr_and_yields_to_a_foreign_one() {
     let Some(lab) = Lab::new() else { return };
     let Paths { state_dir, cni_conf_dir, .. } = &lab.options.paths;
@@ -156,6 +157,7 @@ fn the_cni_configuration_waits_for_the_pod_cidr_and_yields_to_a_foreign_one() {
 }
 
 #[test]
+#[ignore = "stage unit"]
 fn network_trap_21_flushed_rules_are_restored_with_an_event() {
     let Some(lab) = Lab::new() else { return };
     let agent = ready_agent(&lab, web(Value::Null));
@@ -169,6 +171,7 @@ fn network_trap_21_flushed_rules_are_restored_with_an_event() {
 }
 
 #[test]
+#[ignore = "stage unit"]
 fn network_trap_25_old_rules_stay_until_all_objects_are_listed() {
     let Some(lab) = Lab::new() else { return };
     drop(ready_agent(&lab, web(Value::Null)));
@@ -186,6 +189,7 @@ fn network_trap_25_old_rules_stay_until_all_objects_are_listed() {
 }
 
 #[test]
+#[ignore = "stage unit"]
 fn network_trap_13_the_health_check_fails_while_the_last_endpoint_terminates_and_serves() {
     let Some(lab) = Lab::new() else { return };
     let spec = |port| json!({ "type": "LoadBalancer", "externalTrafficPolicy": "Local", "healthCheckNodePort": port });

@@ -79,6 +79,7 @@ fn vxlan_keeps_the_source_of_pods() {
 }
 
 #[test]
+#[ignore = "stage unit"]
 fn vxlan_works_between_nodes_without_ipv4() {
     let Some(mut site) = Site::new() else { return };
     site.families = &[Family::V6];
@@ -89,6 +90,7 @@ fn vxlan_works_between_nodes_without_ipv4() {
 }
 
 #[test]
+#[ignore = "stage unit"]
 fn network_trap_07_a_megabyte_passes_without_icmp_between_pods_with_too_large_an_mtu() {
     for place in [Place::Near, Place::Far] {
         let Some(site) = Site::new() else { return };
@@ -120,6 +122,7 @@ fn network_trap_07_a_megabyte_passes_without_icmp_between_pods_with_too_large_an
 }
 
 #[test]
+#[ignore = "stage unit"]
 fn a_link_that_drops_the_addresses_of_pods_is_found_and_remembered() {
     let Some(site) = Site::new() else { return };
     let [mut n0, mut n1] = site.started([Place::Cloud; 2]);
@@ -137,6 +140,7 @@ fn a_link_that_drops_the_addresses_of_pods_is_found_and_remembered() {
 }
 
 #[test]
+#[ignore = "stage unit"]
 fn the_switch_and_a_provider_id_choose_vxlan_at_both_ends() {
     let Some(site) = Site::new() else { return };
     let [mut n0, n1] = site.started([Place::Near; 2]);
@@ -158,6 +162,7 @@ fn the_switch_and_a_provider_id_choose_vxlan_at_both_ends() {
 }
 
 #[test]
+#[ignore = "stage unit"]
 fn network_trap_19_routes_follow_a_range_to_another_node_and_a_node_to_another_address() {
     let Some(site) = Site::new() else { return };
     let [n0, mut n1] = site.started([Place::Near, Place::Far]);
@@ -184,6 +189,7 @@ fn network_trap_19_routes_follow_a_range_to_another_node_and_a_node_to_another_a
 }
 
 #[test]
+#[ignore = "stage unit"]
 fn a_failed_sync_is_tried_again_without_a_notification() {
     let Some(site) = Site::new() else { return };
     let mut n0 = site.machine(0, Place::Near);
@@ -200,6 +206,7 @@ fn a_failed_sync_is_tried_again_without_a_notification() {
 }
 
 #[test]
+#[ignore = "stage unit"]
 fn a_restart_writes_nothing_and_teardown_leaves_nothing() {
     let Some(mut site) = Site::new() else { return };
     site.families = &Family::ALL;
@@ -233,6 +240,7 @@ fn a_restart_writes_nothing_and_teardown_leaves_nothing() {
 }
 
 #[test]
+#[ignore = "stage unit"]
 fn clients_of_a_node_port_pass_dockers_forward_policy_to_another_node() {
     let Some(site) = Site::new() else { return };
     let [n0, n1] = site.started([Place::Near, Place::Far]);
@@ -245,6 +253,7 @@ fn clients_of_a_node_port_pass_dockers_forward_policy_to_another_node() {
 }
 
 #[test]
+#[ignore = "stage unit"]
 fn only_peers_are_heard_at_the_tunnel_and_the_echo_port() {
     let Some(site) = Site::new() else { return };
     let [n0, n1] = site.started([Place::Near; 2]);
@@ -276,6 +285,7 @@ fn only_peers_are_heard_at_the_tunnel_and_the_echo_port() {
 }
 
 #[test]
+#[ignore = "stage unit"]
 fn a_node_without_annotations_gets_no_route_and_a_bad_one_an_event() {
     let Some(site) = Site::new() else { return };
     let [n0] = site.started([Place::Near]);
@@ -290,6 +300,7 @@ fn a_node_without_annotations_gets_no_route_and_a_bad_one_an_event() {
 }
 
 #[test]
+#[ignore = "stage unit"]
 fn the_annotations_of_a_node_affect_only_the_traffic_to_it() {
     let Some(site) = Site::new() else { return };
     let [n0, n1] = site.started([Place::Near, Place::Far]);
@@ -312,6 +323,7 @@ fn the_annotations_of_a_node_affect_only_the_traffic_to_it() {
 }
 
 #[test]
+#[ignore = "stage unit"]
 fn an_address_that_the_machine_lacks_is_reported_only_after_a_period() {
     let Some(mut lab) = Lab::started() else { return };
     let mut peer = objects::node(&["10.244.1.0/24"], &["192.0.2.11"]);
@@ -330,6 +342,7 @@ fn an_address_that_the_machine_lacks_is_reported_only_after_a_period() {
 }
 
 #[test]
+#[ignore = "stage unit"]
 fn a_node_that_may_not_list_nodes_serves_its_pods_and_services() {
     let Some(site) = Site::new() else { return };
     site.api.hide_nodes();
@@ -341,6 +354,7 @@ fn a_node_that_may_not_list_nodes_serves_its_pods_and_services() {
 }
 
 #[test]
+#[ignore = "stage unit"]
 fn network_trap_12_a_pod_waits_until_every_ready_node_has_taken_its_endpoint_out() {
     let Some(site) = Site::new() else { return };
     let [n0, n1, mut n2] = site.started([Place::Near, Place::Near, Place::Far]);

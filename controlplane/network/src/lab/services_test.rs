@@ -30,6 +30,7 @@ fn start_with_dns(lab: &mut Lab) {
 }
 
 #[test]
+#[ignore = "stage unit"]
 fn network_trap_10_a_cluster_ip_spreads_connections_and_keeps_the_address_of_pods() {
     let Some(mut lab) = Lab::started() else { return };
     let [_a, _b, client] = ["a", "b", "client"].map(|name| lab.pod(name));
@@ -48,6 +49,7 @@ fn network_trap_10_a_cluster_ip_spreads_connections_and_keeps_the_address_of_pod
 }
 
 #[test]
+#[ignore = "stage unit"]
 fn an_endpoint_may_be_an_address_of_the_node_as_that_of_kubernetes_is() {
     let Some(mut lab) = Lab::started() else { return };
     let pod = lab.pod("pod");
@@ -60,6 +62,7 @@ fn an_endpoint_may_be_an_address_of_the_node_as_that_of_kubernetes_is() {
 }
 
 #[test]
+#[ignore = "stage unit"]
 fn network_trap_09_a_pod_reaches_itself_through_its_service() {
     let Some(mut lab) = Lab::started() else { return };
     let a = lab.pod("a");
@@ -68,6 +71,7 @@ fn network_trap_09_a_pod_reaches_itself_through_its_service() {
 }
 
 #[test]
+#[ignore = "stage unit"]
 fn missing_endpoints_and_ports_are_refused_and_unallocated_addresses_dropped() {
     let Some(mut lab) = Lab::started() else { return };
     let pod = lab.pod("pod");
@@ -90,6 +94,7 @@ fn missing_endpoints_and_ports_are_refused_and_unallocated_addresses_dropped() {
 }
 
 #[test]
+#[ignore = "stage unit"]
 fn network_trap_11_external_addresses_keep_the_client_only_with_the_policy_local() {
     let Some(mut lab) = Lab::started() else { return };
     let [_a, client] = ["a", "client"].map(|name| lab.pod(name));
@@ -123,6 +128,7 @@ fn network_trap_11_external_addresses_keep_the_client_only_with_the_policy_local
 }
 
 #[test]
+#[ignore = "stage unit"]
 fn node_ports_can_be_served_on_further_addresses() {
     let Some(mut lab) = Lab::started() else { return };
     let _a = lab.pod("a");
@@ -136,6 +142,7 @@ fn node_ports_can_be_served_on_further_addresses() {
 }
 
 #[test]
+#[ignore = "stage unit"]
 fn source_ranges_limit_load_balancer_addresses_and_not_node_ports() {
     let Some(mut lab) = Lab::started() else { return };
     let _a = lab.pod("a");
@@ -148,6 +155,7 @@ fn source_ranges_limit_load_balancer_addresses_and_not_node_ports() {
 }
 
 #[test]
+#[ignore = "stage unit"]
 fn network_trap_02_a_udp_client_with_a_fixed_port_follows_the_endpoint() {
     let Some(mut lab) = Lab::started() else { return };
     let [_a, _b, client] = ["a", "b", "client"].map(|name| lab.pod(name));
@@ -162,6 +170,7 @@ fn network_trap_02_a_udp_client_with_a_fixed_port_follows_the_endpoint() {
 }
 
 #[test]
+#[ignore = "stage unit"]
 fn network_trap_03_a_udp_client_that_came_before_the_service_is_answered() {
     let Some(mut lab) = Lab::started() else { return };
     let _a = lab.pod("a");
@@ -174,6 +183,7 @@ fn network_trap_03_a_udp_client_that_came_before_the_service_is_answered() {
 }
 
 #[test]
+#[ignore = "stage unit"]
 fn network_trap_17_affinity_survives_other_changes_and_a_restart_that_writes_nothing() {
     let Some(mut lab) = Lab::started() else { return };
     let [_a, _b, _c, client] = ["a", "b", "c", "client"].map(|name| lab.pod(name));
@@ -200,6 +210,7 @@ fn network_trap_17_affinity_survives_other_changes_and_a_restart_that_writes_not
 }
 
 #[test]
+#[ignore = "stage unit"]
 fn a_restart_catches_up_with_thousands_of_services() {
     let Some(mut lab) = Lab::new() else { return };
     let many = |numbers: std::ops::Range<u32>, endpoint| {
@@ -224,6 +235,7 @@ fn a_restart_catches_up_with_thousands_of_services() {
 }
 
 #[test]
+#[ignore = "stage unit"]
 fn network_trap_24_a_service_cannot_take_a_port_on_which_the_node_listens() {
     let Some(mut lab) = Lab::started() else { return };
     let _a = lab.pod("a");
@@ -240,6 +252,7 @@ fn network_trap_24_a_service_cannot_take_a_port_on_which_the_node_listens() {
 }
 
 #[test]
+#[ignore = "stage unit"]
 fn both_families_work_side_by_side() {
     let Some(mut lab) = Lab::new() else { return };
     lab.apply([node(&["10.244.0.0/24", "fd00:244::/64"], &[NODE_IP, "2001:db8::10"])]);
@@ -261,6 +274,7 @@ fn both_families_work_side_by_side() {
 }
 
 #[test]
+#[ignore = "stage unit"]
 fn network_trap_26_ipv4_works_on_a_node_without_ipv6() {
     let Some(mut lab) = Lab::new() else { return };
     fs::write("/proc/sys/net/ipv6/conf/all/disable_ipv6", "1").unwrap();
@@ -270,6 +284,7 @@ fn network_trap_26_ipv4_works_on_a_node_without_ipv6() {
 }
 
 #[test]
+#[ignore = "stage unit"]
 fn the_dns_address_is_local_until_pods_serve_it() {
     let Some(mut lab) = Lab::new() else { return };
     start_with_dns(&mut lab);
@@ -292,6 +307,7 @@ fn the_dns_address_is_local_until_pods_serve_it() {
 }
 
 #[test]
+#[ignore = "stage unit"]
 fn the_dns_address_works_beside_a_resolver_on_all_addresses() {
     let Some(mut lab) = Lab::new() else { return };
     lab.node.serve("0.0.0.0:53", "dnsmasq");
@@ -303,6 +319,7 @@ fn the_dns_address_works_beside_a_resolver_on_all_addresses() {
 }
 
 #[test]
+#[ignore = "stage unit"]
 fn network_trap_01_two_questions_at_once_on_a_new_socket_are_both_answered() {
     let Some(mut lab) = Lab::new() else { return };
     start_with_dns(&mut lab);
@@ -318,6 +335,7 @@ fn network_trap_01_two_questions_at_once_on_a_new_socket_are_both_answered() {
 }
 
 #[test]
+#[ignore = "stage unit"]
 fn network_trap_18_an_outgoing_connection_may_use_the_number_of_a_node_port() {
     let Some(mut lab) = Lab::started() else { return };
     let _a = lab.pod("a");

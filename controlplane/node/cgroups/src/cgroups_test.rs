@@ -198,6 +198,7 @@ impl Drop for Frozen {
 }
 
 #[test]
+#[ignore = "stage unit"]
 fn the_kernel_takes_the_limits_and_removal_kills_what_is_left() {
     let Some(driver) = in_world() else { return };
     let mount = Path::new("/sys/fs/cgroup");

@@ -284,6 +284,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "stage unit"]
     fn a_mount_in_a_folder_stops_its_removal_and_is_reported() {
         let Some(root) = in_mount_namespace() else { return };
         let disk = root.join("storage/busy_n_c/disk");

@@ -170,6 +170,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "stage unit"]
     fn a_directory_is_shared_once_and_keeps_its_mounts() {
         let Some(folder) = in_mount_namespace() else { return };
         let root = folder.join("root");

@@ -137,6 +137,7 @@ mod tests {
     use crate::testing::{in_mount_namespace, mounts_below};
 
     #[test]
+    #[ignore = "stage unit"]
     fn links_are_followed_only_within_the_volume() {
         let Some(folder) = in_mount_namespace() else { return };
         let (volume, outside, target) =

@@ -98,6 +98,7 @@ fn token_volume() -> Value {
 }
 
 #[tokio::test]
+#[ignore = "stage unit"]
 async fn each_kind_has_the_path_medium_and_modes_of_the_kubelet() {
     let Some(node) = Node::new() else { return };
     node.server.put(MAP, json!({ "data": { "a": "text" }, "binaryData": { "b": "AP8=" } }));
@@ -175,6 +176,7 @@ async fn each_kind_has_the_path_medium_and_modes_of_the_kubelet() {
 }
 
 #[tokio::test]
+#[ignore = "stage unit"]
 async fn failures_name_the_volume_and_end_when_the_object_appears() {
     let Some(node) = Node::new() else { return };
     node.server.put("namespaces/n/secrets/s", json!({}));
@@ -216,6 +218,7 @@ async fn failures_name_the_volume_and_end_when_the_object_appears() {
 }
 
 #[tokio::test]
+#[ignore = "stage unit"]
 async fn volumes_follow_their_objects_with_one_watch_and_one_request_per_change() {
     let Some(node) = Node::new() else { return };
     let optional = pod("p", json!({ "v": { "configMap": { "name": "c", "optional": true } } }));
@@ -243,6 +246,7 @@ async fn volumes_follow_their_objects_with_one_watch_and_one_request_per_change(
 }
 
 #[tokio::test]
+#[ignore = "stage unit"]
 async fn an_immutable_object_is_not_watched_and_a_new_pod_sees_its_successor() {
     let Some(node) = Node::new() else { return };
     let volumes = json!({ "v": { "configMap": { "name": "c" } } });
@@ -258,6 +262,7 @@ async fn an_immutable_object_is_not_watched_and_a_new_pod_sees_its_successor() {
 }
 
 #[tokio::test]
+#[ignore = "stage unit"]
 async fn objects_of_the_environment_stay_known_while_the_server_is_away() {
     let Some(node) = Node::new() else { return };
     let mut pod = pod("p", json!({}));
@@ -280,6 +285,7 @@ async fn objects_of_the_environment_stay_known_while_the_server_is_away() {
 }
 
 #[tokio::test]
+#[ignore = "stage unit"]
 async fn a_token_is_renewed_in_time_across_a_restart_an_outage_and_a_suspension() {
     let Some(mut node) = Node::new() else { return };
     let pod = pod("p", json!({ "v": token_volume() }));
@@ -321,6 +327,7 @@ async fn a_token_is_renewed_in_time_across_a_restart_an_outage_and_a_suspension(
 }
 
 #[tokio::test]
+#[ignore = "stage unit"]
 async fn a_restart_changes_no_file_and_needs_no_server() {
     let Some(mut node) = Node::new() else { return };
     fs::create_dir(node.folder.join("disk")).unwrap();
@@ -376,6 +383,7 @@ async fn a_restart_changes_no_file_and_needs_no_server() {
 }
 
 #[tokio::test]
+#[ignore = "stage unit"]
 async fn fs_group_and_a_common_user_own_the_files() {
     let Some(node) = Node::new() else { return };
     let host = node.folder.join("host");
@@ -404,6 +412,7 @@ async fn fs_group_and_a_common_user_own_the_files() {
 }
 
 #[tokio::test]
+#[ignore = "stage unit"]
 async fn trap_09_a_sub_path_has_the_new_text_at_the_next_start() {
     let Some(node) = Node::new() else { return };
     node.server.put(MAP, json!({ "data": { "a": "old" } }));
@@ -425,6 +434,7 @@ async fn trap_09_a_sub_path_has_the_new_text_at_the_next_start() {
 }
 
 #[tokio::test]
+#[ignore = "stage unit"]
 async fn trap_08_an_orphan_goes_and_the_data_of_its_claim_stays() {
     let Some(mut node) = Node::new() else { return };
     let disk = node.folder.join("disk");
@@ -464,6 +474,7 @@ async fn trap_08_an_orphan_goes_and_the_data_of_its_claim_stays() {
 }
 
 #[tokio::test]
+#[ignore = "stage unit"]
 async fn a_claim_must_be_bound_reachable_supported_and_free() {
     let Some(node) = Node::new() else { return };
     let volumes = json!({ "v": { "persistentVolumeClaim": { "claimName": "data", "readOnly": true } } });
