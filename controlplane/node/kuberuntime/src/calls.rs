@@ -9,7 +9,7 @@ use keelson_cri::{Code, Status, error_text, labels, v1};
 use keelson_prober::{Exec, ExecError, ExecOutput};
 
 use crate::manager::Manager;
-use crate::status::{Inventory, is_unsettled, name_attempt, sandbox_attempt};
+use crate::status::{Inventory, is_unsettled, name_attempt, sandbox_attempt, settled, time};
 
 /// The delay before a call is repeated.
 pub(crate) const RETRY: Duration = Duration::from_millis(500);
@@ -111,8 +111,12 @@ impl Manager {
         loop {
             let request = v1::ContainerStatusRequest { container_id: id.to_owned(), verbose: false };
             let status = found(self.cri.container_status(request).await)?.and_then(|answer| answer.status);
-            if !status.as_ref().is_some_and(is_unsettled) || self.until(end).is_zero() {
+            let Some(unsettled) = status.as_ref().filter(|status| is_unsettled(status)) else {
                 return Ok(status);
+            };
+            let age = self.clock.now().since(time(unsettled.finished_at));
+            if age >= SETTLE_TIME_MAX || self.until(end).is_zero() {
+                return Ok(status.map(settled));
             }
             self.clock.sleep(RETRY).await;
         }

@@ -14,6 +14,9 @@ use keelson_cri::labels;
 use keelson_cri::v1::{self, ContainerState, NamespaceMode, PodSandboxState};
 use keelson_node::runtime::{Addresses, ContainerId, ContainerUser, Image, Run};
 
+/// The message of a start error whose cause the runtime has not stored.
+const LOST_START: &str = "the runtime was interrupted while it started the container, and killed it";
+
 /// Sandboxes and containers, each list with the newest first.
 #[derive(Default)]
 pub(crate) struct Inventory {
@@ -137,9 +140,20 @@ pub(crate) fn is_unsettled(status: &v1::ContainerStatus) -> bool {
     status.state() == ContainerState::ContainerExited && status.started_at == 0 && status.exit_code == 137
 }
 
+/// An unsettled status that has stayed, as the start error that containerd would have stored had it not ended during the cleanup.
+/// Left as it is, it would read like the kill of a running container.
+pub(crate) fn settled(status: v1::ContainerStatus) -> v1::ContainerStatus {
+    if status.reason != "Error" {
+        return status;
+    }
+    v1::ContainerStatus { exit_code: 128, reason: "StartError".into(), message: LOST_START.into(), ..status }
+}
+
 /// Whether a start failed before the container's program could begin.
 pub(crate) fn has_never_run(status: &v1::ContainerStatus) -> bool {
-    is_start_error(status) && !status.message.starts_with("failed to start containerd task")
+    let may_have_begun =
+        status.message.starts_with("failed to start containerd task") || status.message == LOST_START;
+    is_start_error(status) && !may_have_begun
 }
 
 /// Whether a start was broken off before the program could begin, by a timeout or the end of the agent, or has met the task

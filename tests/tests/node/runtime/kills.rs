@@ -15,7 +15,7 @@ use keelson_tests::environment::number;
 use keelson_tests::random::Random;
 use serde_json::{Value, json};
 
-use super::{await_no_remains, container, containers, sandboxes, trace, trace_becomes, traced};
+use super::{LOST_START, await_no_remains, container, containers, sandboxes, trace, trace_becomes, traced};
 use crate::harness::{Cluster, Namespace, Part, items, own_world, sh, text};
 
 /// The most pods at a time.
@@ -108,7 +108,8 @@ fn is_interrupted(end: &Value, ends_itself: bool) -> bool {
     let message = text(&end["message"]);
     let has_lost_its_caller =
         message.starts_with("failed to start containerd task") && message.contains("context canceled");
-    end["reason"] == "StartError" && has_lost_its_caller || end["reason"] == "Unknown" && ends_itself
+    end["reason"] == "StartError" && (has_lost_its_caller || message == LOST_START)
+        || end["reason"] == "Unknown" && ends_itself
 }
 
 #[test]

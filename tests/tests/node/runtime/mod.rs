@@ -14,6 +14,8 @@ use serde_json::{Value, json};
 use crate::harness::{self, BUSYBOX, Cluster, Namespace, block_on, pod, sh, text, until};
 
 const APP: &str = "/status/containerStatuses/0";
+/// The message of a container that never had a start time, and that containerd has killed without storing why.
+const LOST_START: &str = "the runtime was interrupted while it started the container, and killed it";
 
 /// The node's side of `/trace`.
 fn trace_folder(space: &Namespace) -> String {

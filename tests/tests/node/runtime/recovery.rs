@@ -1,13 +1,15 @@
 //! A node whose agent, containerd or whole machine has restarted.
 
+use std::fs;
+
 use keelson_cri::v1::PodSandboxState;
 use serde_json::json;
 
 use super::{
-    APP, allow, await_no_remains, command, container, containers, pause_and_shim, sandboxes, trace,
-    trace_becomes, traced,
+    APP, LOST_START, allow, await_no_remains, command, container, containers, pause_and_shim, sandboxes,
+    trace, trace_becomes, traced,
 };
-use crate::harness::{Cluster, Part, own_world, sh, text, until};
+use crate::harness::{Cluster, Part, own_world, sh, text, tools, until};
 
 /// containerd unlinks the socket of a shim that seems slow, and starts the pod's next container in a second one.
 #[test]
@@ -42,6 +44,61 @@ fn trap_16_pods_whose_shims_have_lost_their_sockets_outlive_containerd() {
             space.delete(&format!("pods/{name}?gracePeriodSeconds=0"));
             await_no_remains(&cluster, &pod);
         }
+    });
+}
+
+/// A runc that makes `/run/at-VERB` after its work, and withholds the result for as long as `/run/hold-VERB` exists.
+const HELD_RUNC: &str = r#"#!/bin/sh
+/run/real-runc "$@" || exit
+for word; do
+  while [ -e "/run/hold-$word" ]; do : >"/run/at-$word"; /bin/sleep 0.1; done
+done
+"#;
+
+/// containerd kills a container whose start has lost its caller, and stores the reason only afterwards.
+#[test]
+fn trap_16_a_start_that_loses_the_agent_and_then_containerd_is_a_start_error() {
+    own_world(|| {
+        fs::write("/run/held-runc", HELD_RUNC).expect("a script");
+        let runc = tools().join("bin/runc").display().to_string();
+        sh(&format!("cp {runc} /run/real-runc; chmod +x /run/held-runc; mount --bind /run/held-runc {runc}"));
+        let reaches =
+            |verb| until(verb, || fs::read(format!("/run/at-{verb}")).map_err(|error| error.to_string()));
+        let cluster = Cluster::apart(&[]);
+        let space = cluster.namespace();
+        let mut pod = traced(&space, "a", "exec idle");
+        pod["spec"]["initContainers"] = json!([container("init", "note init; await go")]);
+        pod["spec"]["restartPolicy"] = "Never".into();
+        space.create(&pod);
+        space.until("pods/a", "a running init container", |pod| {
+            pod["status"]["initContainerStatuses"][0]["state"]["running"].is_object()
+        });
+        sh("touch /run/hold-start");
+        allow(&space, "a", "go");
+        reaches("start");
+        sh("touch /run/hold-kill");
+        cluster.kill(Part::Agent);
+        // Gone once containerd has closed its end, and so cancelled the start.
+        until("the end of the agent's connections", || {
+            let open = sh("awk '$6 == 3 && $8 ~ /containerd.sock$/' /proc/net/unix");
+            if open.is_empty() { Ok(()) } else { Err(open) }
+        });
+        sh("rm /run/hold-start");
+        reaches("kill");
+        cluster.kill(Part::Containerd);
+        sh("rm /run/hold-kill");
+        until("the end of the container", || {
+            let list = sh("/run/real-runc --root /run/keelson-agent/runc/k8s.io list");
+            if list.contains("stopped") { Ok(()) } else { Err(list) }
+        });
+
+        cluster.start(Part::Agent);
+        let failed = space.becomes("pods/a", "/status/phase", "Failed");
+        let end = &failed["status"]["containerStatuses"][0]["state"]["terminated"];
+        assert_eq!(
+            json!([end["exitCode"], end["reason"], end["message"]]),
+            json!([128, "StartError", LOST_START])
+        );
     });
 }
 
