@@ -16,11 +16,13 @@ use keelson_join::{Error, Standing, Worker, WorkerRecord, nodes};
 use super::folder::{Admin, Folder, Record};
 use super::of_agent;
 use crate::server::identity::Identity;
-use crate::server::peers::{self, Peer};
+use crate::server::peers::{self, AskError, Peer};
 
 /// Longer than the graceful stop of a server.
 const STOP_TIME: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The attempts to get the list of members from servers that are slow.
+const LIST_ROUNDS: usize = 5;
 /// The longest silence of the command.
 const REMINDER_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -272,10 +274,17 @@ fn connector(certificates: &Path) -> Result<PeerConnector, Error> {
 
 /// The members, from the first server that answers.
 async fn list(connector: &PeerConnector, urls: &[String]) -> Result<Vec<Peer>, Error> {
-    for url in urls {
-        match peers::ask(connector, url).await {
-            Ok(answer) if !answer.members.is_empty() => return Ok(answer.members),
-            Ok(_) | Err(_) => {}
+    for _ in 0..LIST_ROUNDS {
+        let mut is_any_slow = false;
+        for url in urls {
+            match peers::ask(connector, url).await {
+                Ok(answer) if !answer.members.is_empty() => return Ok(answer.members),
+                Err(AskError::Slow(_)) => is_any_slow = true,
+                Ok(_) | Err(_) => {}
+            }
+        }
+        if !is_any_slow {
+            break;
         }
     }
     Err(Error::new(
@@ -290,7 +299,7 @@ async fn remove(connector: &PeerConnector, urls: &[String], id: u64) -> Result<(
     for url in urls {
         match peers::remove(connector, url, id).await {
             Ok(()) => return Ok(()),
-            Err(peers::AskError::Refused(refusal)) => {
+            Err(AskError::Refused(refusal)) => {
                 why = refusal;
                 break;
             }

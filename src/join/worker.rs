@@ -74,16 +74,19 @@ pub(crate) async fn join(
 }
 
 impl Joined {
-    /// Renews the certificates when they are due, and looks at them at each SIGHUP; never returns.
+    /// Confirms the join, renews the certificates when they are due, and looks at them at each SIGHUP; never returns.
     pub(crate) async fn keep_renewing(&self, token: &Token) {
         let addresses = self.has_generated_certificate.then_some(self.options.node_ips.as_slice());
         let (mut hangups, clock) = (lifecycle::reload_requests(), super::clock());
-        loop {
-            tokio::select! {
-                () = self.worker.keep_renewing((&self.record, token), addresses, &clock) => {}
-                _ = hangups.changed() => {}
+        let renewals = async {
+            loop {
+                tokio::select! {
+                    () = self.worker.keep_renewing((&self.record, token), addresses, &clock) => {}
+                    _ = hangups.changed() => {}
+                }
             }
-        }
+        };
+        let ((), ()) = tokio::join!(self.worker.confirm((&self.record, token), &clock), renewals);
     }
 }
 

@@ -141,13 +141,7 @@ impl Worker {
         time: Duration,
         clock: &Arc<dyn Clock>,
     ) -> Result<WorkerRecord, Error> {
-        let request = async {
-            let deadline = clock.uptime().saturating_add(time);
-            let found = discover(token, deadline, clock).await?;
-            let record = self.request(&found, node, deadline, &**clock).await?;
-            tracing::info!(node, "joined the cluster");
-            Ok::<_, Error>(record)
-        };
+        let request = self.discover_and_request(token, node, time, clock);
         match self.standing(clock.now())? {
             Standing::Joined(record) if !self.is_removed(&record, token, clock).await => Ok(record),
             Standing::Joined(_) => request.await.map_err(|error| {
@@ -157,6 +151,38 @@ impl Worker {
             Standing::Expired(_, end) => request.await.map_err(|error| {
                 Error::new(format!("the node's certificate expired at {end}, and {error}"), error.remedy())
             }),
+        }
+    }
+
+    async fn discover_and_request(
+        &self,
+        token: &Token,
+        node: &str,
+        time: Duration,
+        clock: &Arc<dyn Clock>,
+    ) -> Result<WorkerRecord, Error> {
+        let deadline = clock.uptime().saturating_add(time);
+        let found = discover(token, deadline, clock).await?;
+        let record = self.request(&found, node, deadline, &**clock).await?;
+        tracing::info!(node, "joined the cluster");
+        Ok(record)
+    }
+
+    /// Waits until a server accepts the node, and joins again if it was removed. [`Worker::join`] does not wait for a slow server.
+    pub async fn confirm(&self, (record, token): (&WorkerRecord, &Token), clock: &Arc<dyn Clock>) {
+        let mut retry = RETRY_FIRST;
+        while let Ok(client) = self.client(record, Arc::clone(clock)) {
+            match within(&**clock, RENEWAL_TIME, ClusterInfo::read(&client)).await {
+                Some(Ok(_)) => return,
+                Some(Err(error)) if is_revoked(&error) => {
+                    let joined = self.discover_and_request(token, &record.node, RENEWAL_TIME, clock).await;
+                    let Err(error) = joined else { return };
+                    tracing::warn!(%error, remedy = error.remedy(), "this node was removed from the cluster");
+                    retry = CHECK_INTERVAL.min(retry * 2);
+                }
+                Some(Err(_)) | None => {}
+            }
+            clock.sleep(retry).await;
         }
     }
 

@@ -54,11 +54,16 @@ fn join(flags: &[&str]) -> std::process::Command {
 fn start_worker(api: &Api, flags: &[&str]) -> Process {
     let mut worker = Process::start(&mut join(flags), Path::new("/var/log/worker.log"));
     worker.await_line("node agent started");
+    await_ready(api, &worker);
+    worker
+}
+
+#[track_caller]
+fn await_ready(api: &Api, worker: &Process) {
     until("the Ready node", || {
-        let node = api.send("GET", NODE, None)?;
+        let node = api.find(NODE).unwrap_or_default();
         if has_condition(&node, "Ready") { Ok(()) } else { Err(worker.log()) }
     });
-    worker
 }
 
 fn credential(name: &str) -> String {
@@ -172,7 +177,7 @@ fn kubectl(line: &str) -> String {
 fn a_joined_worker_serves_a_deployment_and_has_no_more_than_its_rights() {
     own_world(|| {
         // The worker's address is a second one of this server.
-        let _server = start_server("0.0.0.0");
+        let server = start_server("0.0.0.0");
         let api = Api::new(&format!("https://{SERVER_ADDRESS}:6443"), Path::new(CERTIFICATES));
         registry::push(BUSYBOX, &Image::busybox());
         registry::announce(Path::new("/var/lib/keelson-agent/containerd/certs.d"));
@@ -209,6 +214,8 @@ fn a_joined_worker_serves_a_deployment_and_has_no_more_than_its_rights() {
         shows(&logs, "hello");
         sh(&format!("({logs}?follow=true || true; echo ended) >/var/log/followed 2>&1 &"));
         shows("cat /var/log/followed", "hello");
+        // A server that is silent for longer than one attempt.
+        sh(&format!("kill -STOP {0}; (sleep 7; kill -CONT {0}) >/dev/null 2>&1 &", server.pid()));
         output(keelson().args(["leave", "w2", DATA_DIR])).unwrap();
         shows("cat /var/log/followed", "ended");
         shows(&logs, "Forbidden");
@@ -223,6 +230,11 @@ fn a_joined_worker_serves_a_deployment_and_has_no_more_than_its_rights() {
         let refused = output(&mut join(&["--no-start"])).unwrap_err();
         assert!(refused.contains("this node was removed from the cluster"), "{refused}");
         fs::write(TOKEN, output(keelson().args(["token", "create", DATA_DIR])).unwrap()).unwrap();
-        start_worker(&api, &[]);
+        // The worker learns of its removal only after its start.
+        sh(&format!("kill -STOP {}", server.pid()));
+        let mut worker = Process::start(&mut join(&[]), Path::new("/var/log/worker.log"));
+        worker.await_line("node agent started");
+        sh(&format!("kill -CONT {}", server.pid()));
+        await_ready(&api, &worker);
     });
 }
