@@ -29,7 +29,9 @@ rocksdb_dir() {
 # Exports what the build script of the binding reads; gets the library first where it is missing.
 ensure_rocksdb() {
   ROCKSDB_LIB_DIR=$(rocksdb_dir)
-  if [ ! -f "$ROCKSDB_LIB_DIR/librocksdb.a" ] && fetch_rocksdb "$ROCKSDB_LIB_DIR/ready-made"; then
+  # The ready-made one stays in use once it is there: a change of library compiles every crate above it again.
+  if [ -f "$ROCKSDB_LIB_DIR/ready-made/librocksdb.a" ] ||
+    { [ ! -f "$ROCKSDB_LIB_DIR/librocksdb.a" ] && fetch_rocksdb "$ROCKSDB_LIB_DIR/ready-made"; }; then
     export_rocksdb "$ROCKSDB_LIB_DIR/ready-made"
   else
     ensure_built_rocksdb
@@ -63,7 +65,6 @@ export_rocksdb() {
 #
 # Its archive needs snappy, bzip2 and zlib, which our own build leaves out, and a C++ library as new as its compiler's.
 fetch_rocksdb() {
-  [ ! -f "$1/librocksdb.a" ] || return 0
   { have micromamba && have apt-get; } || return 1
   rocksdb_release=$(sed -n '/^name = "librocksdb-sys"/{n;s/.*+\(.*\)"/\1/p;}' Cargo.lock)
   rocksdb_new=$1.new.$$

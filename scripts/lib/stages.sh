@@ -70,7 +70,10 @@ stages_wait() {
       printf '\r%.110s\033[K' "$stages_line"
       sleep 1
     done
-    wait "$stages_pid" || true
+    wait "$stages_pid" || {
+      say "a row of stages has ended early, with the status $?"
+      printf 'row\tFAILED\t0\t0\t1\t\t0\n' >>"$stages_summary"
+    }
   done
   [ ! -t 1 ] || printf '\r\033[K'
 }
