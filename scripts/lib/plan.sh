@@ -27,10 +27,10 @@ plan() {
   printf '%s\n' "$plan_rows"
 }
 
-# plan_announce ROWS: says how long they are expected to take. The rows 1 compile, which a cache saves.
+# plan_announce ROWS: says how long they are expected to take. The rows 1 and 4 compile, which a cache saves.
 plan_announce() {
   printf '%s\n' "$1" | awk '
-    { all += $4; if ($3 !~ /^1/) warm += $4 }
+    { all += $4; if ($3 !~ /^[14]/) warm += $4 }
     END { if (all > 1) printf "expected on two cores: about %d min without a cache, %d min with everything compiled\n", all, warm }
   ' >&2
 }
