@@ -224,6 +224,8 @@ async fn polite(address: SocketAddr) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 #[allow(clippy::disallowed_methods, reason = "the world of this test")]
 async fn a_polite_client_is_answered_whatever_others_do() {
+    // The memory of other tests would count too.
+    let Some(()) = keelson_testkit::rerun::alone() else { return };
     let options =
         Options { served_versions: ServedVersions::default(), address: String::new(), version: "{}".into() };
     let server = Arc::new(Server::new(
