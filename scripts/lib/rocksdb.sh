@@ -5,16 +5,14 @@
 # build it once per profile and once per target folder. So it is kept in the cache, named after everything that can
 # change it, and comes there in one of two ways:
 #   ready-made   the same release from conda-forge, where micromamba is installed: seconds. For developing and testing.
-#   built        by a throw-away cargo project, with this workspace's flags. For releases and benchmarks, whose checksums
-#                are to be computed by the processor, and for everybody without micromamba.
+#   built        by a throw-away cargo project. For releases and benchmarks, and for everybody without micromamba.
 # A plain `cargo build` without these variables still works and builds RocksDB inside target/.
 
-# What decides the library's bytes: crate, features, compiler flags, compiler, machine.
+# What decides the library's bytes: crate, features, compiler, machine.
 rocksdb_key() {
   {
     sed -n '/^name = "librocksdb-sys"/{n;p;}' Cargo.lock
     sed -n 's/^rocksdb = //p' Cargo.toml
-    sed -n 's/^rustflags = //p' .cargo/config.toml
     c++ -dumpfullversion
     c++ -dumpmachine
   } | short_hash
@@ -93,14 +91,13 @@ ARCHIVE
 
 # build_rocksdb FOLDER
 #
-# The binding's own build script compiles RocksDB, with its flags and this workspace's, in a throw-away project. What it is
+# The binding's own build script compiles RocksDB, with its flags, in a throw-away project. What it is
 # given is the list of sources in groups: most of the time goes into headers, which a group reads once. Upstream keeps its
 # sources fit for that (`make unity_test` compiles all of them as one).
 build_rocksdb() {
   step "building RocksDB: once per machine, some minutes on $(nproc) cores"
   rocksdb_work=$(mktemp -d "$1/build.XXXXXX")
-  mkdir -p "$rocksdb_work/.cargo" "$rocksdb_work/src"
-  cp .cargo/config.toml "$rocksdb_work/.cargo/"
+  mkdir -p "$rocksdb_work/src"
   cp rust-toolchain.toml "$rocksdb_work/"
   : >"$rocksdb_work/src/lib.rs"
   cat >"$rocksdb_work/Cargo.toml" <<TOML
