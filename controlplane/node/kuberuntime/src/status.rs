@@ -157,11 +157,15 @@ pub(crate) fn has_never_run(status: &v1::ContainerStatus) -> bool {
 }
 
 /// Whether a start was broken off before the program could begin, by a timeout or the end of the agent, or has met the task
-/// that the end of containerd left half made. That is no run.
+/// that the end of containerd left half made, or has lost its pipes with that end. That is no run.
 pub(crate) fn is_aborted(status: &v1::ContainerStatus) -> bool {
     let causes = ["context canceled", "context deadline exceeded", "signal: killed"];
     let has_met_a_task = status.message.ends_with(&format!("task {}: already exists", status.id));
-    has_never_run(status) && (has_met_a_task || causes.iter().any(|cause| status.message.contains(cause)))
+    let has_lost_its_pipes = ["failed to start io pipe copy", "no such file or directory"]
+        .iter()
+        .all(|words| status.message.contains(words));
+    has_never_run(status)
+        && (has_met_a_task || has_lost_its_pipes || causes.iter().any(|cause| status.message.contains(cause)))
 }
 
 /// A time of the runtime, which is in nanoseconds and 0 for none.
