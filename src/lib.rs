@@ -17,5 +17,6 @@ pub mod phases;
 pub mod quorum;
 pub mod replace;
 pub mod server;
+mod systemd;
 mod up;
 pub mod version;

@@ -44,6 +44,15 @@ fn hangups() -> &'static watch::Sender<u64> {
 /// # Errors
 /// If the system refuses a handler or a thread.
 pub fn install() -> io::Result<()> {
+    handle(&[SIGINT, SIGTERM])
+}
+
+/// The same for a node agent, which gets SIGTERM from both systemd and its supervisor: only SIGINT insists.
+pub(crate) fn install_for_agent() -> io::Result<()> {
+    handle(&[SIGINT])
+}
+
+fn handle(insisting: &'static [i32]) -> io::Result<()> {
     let mut signals = Signals::new([SIGINT, SIGTERM, SIGHUP])?;
     let watcher = move || {
         for signal in &mut signals {
@@ -52,6 +61,9 @@ pub fn install() -> io::Result<()> {
                 continue;
             }
             if *received().borrow() != 0 {
+                if !insisting.contains(&signal) {
+                    continue;
+                }
                 // Somebody insists. The data is safe: a start after this is a start after a crash.
                 tracing::warn!(signal = name(signal), "received a second signal; ending at once");
                 let _ = emulate_default_handler(signal);

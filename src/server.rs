@@ -31,6 +31,7 @@ mod tls;
 mod traces;
 mod work;
 
+pub(crate) use disk_space::make_room_for_start;
 pub(crate) use folder_lock::{is_folder_in_use, is_in_use, wait_for_folder};
 pub(crate) use node::make_private;
 pub(crate) use open_files::raise_open_files_limit;

@@ -73,6 +73,7 @@ impl AppState {
                 cost += KEY_OVERHEAD_BYTES + size as u64;
             }
         }
+        self.check_space_alarm(cost)?;
         self.check_quota(cost, &call).await?;
         if bytes > self.options.request_bytes_max {
             return Err(errors::REQUEST_TOO_LARGE.into());
@@ -90,6 +91,7 @@ impl AppState {
     /// As for a transaction.
     pub async fn lease_in_process(&self, seconds: i64) -> Result<LeaseId, Status> {
         let call = self.call_in_process();
+        self.check_space_alarm(LEASE_COST_BYTES)?;
         self.check_quota(LEASE_COST_BYTES, &call).await?;
         self.led(&call).await?;
         let ttl_s = self.leases.effective_ttl_s(seconds);

@@ -11,6 +11,7 @@ use std::{
     time::Duration,
 };
 
+use keelson_mvcc::types::AlarmKind;
 use keelson_proto::etcdserverpb::{PutRequest, RequestOp, TxnRequest, request_op::Request};
 use tonic::Status;
 
@@ -62,8 +63,17 @@ impl Quota {
 }
 
 impl AppState {
+    /// Refuses what apply would refuse under NOSPACE, so that the retries of clients do not fill the log of a full disk.
+    pub(crate) fn check_space_alarm(&self, cost: u64) -> Result<(), Status> {
+        let is_raised = || self.view().alarms().iter().any(|alarm| alarm.kind == AlarmKind::NoSpace);
+        if cost > 0 && is_raised() { Err(errors::NO_SPACE.into()) } else { Ok(()) }
+    }
+
     /// Refuses a request of `cost` bytes when it would exceed the quota, and raises the alarm for this member.
     pub(crate) async fn check_quota(&self, cost: u64, call: &Call) -> Result<(), Status> {
+        if self.disk_is_full.load(Ordering::Relaxed) {
+            self.check_space_alarm(cost)?;
+        }
         if self.quota.has_room(self, cost) {
             return Ok(());
         }

@@ -93,8 +93,9 @@ impl ClusterDialer {
     ) -> Option<Result<Box<dyn Stream>, String>> {
         let (nodes, pod) = (self.nodes.get()?, SocketAddr::new(host.parse().ok()?, port));
         nodes.synced().await;
-        let agent =
-            pod_tunnel::agent(&nodes.list(), pod.ip(), |to| pod_tunnel::source_towards((to, port).into()))?;
+        let agent = pod_tunnel::agent(&nodes.list(), pod.ip(), |to| {
+            crate::machine::source_towards((to, port).into())
+        })?;
         let peer =
             Peer { host: agent.ip().to_string(), port: agent.port(), resolved: None, trust: Trust::Kubelet };
         let opened = match self.connect(&peer).await {

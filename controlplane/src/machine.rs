@@ -5,7 +5,7 @@
 //! - Names and addresses that cannot be read are left out.
 
 use std::fs;
-use std::net::{IpAddr, Ipv6Addr, UdpSocket};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr, UdpSocket};
 
 /// The host name.
 pub fn host() -> String {
@@ -29,14 +29,28 @@ pub fn names() -> Vec<String> {
 
 /// The address under which other machines most likely reach this one.
 pub fn main_address() -> Option<IpAddr> {
-    // Connecting a datagram socket sends nothing; it only asks the routing table. The addresses are for documentation.
-    let towards = |own: &str, other: &str| {
-        let socket = UdpSocket::bind(own).ok()?;
-        socket.connect(other).ok()?;
-        let address = socket.local_addr().ok()?.ip();
-        (!address.is_unspecified() && !address.is_loopback()).then_some(address)
-    };
-    towards("0.0.0.0:0", "192.0.2.1:9").or_else(|| towards("[::]:0", "[2001:db8::1]:9"))
+    default_source(true).or_else(|| default_source(false))
+}
+
+/// The source address of the default route of an IP family.
+pub fn default_source(is_ipv4: bool) -> Option<IpAddr> {
+    // Both are addresses for documentation.
+    let far = if is_ipv4 { "192.0.2.1:9" } else { "[2001:db8::1]:9" };
+    source_towards(far.parse().ok()?).filter(|own| !own.is_loopback())
+}
+
+/// The source address of this machine's packets to a server; none without a route.
+pub fn source_towards(server: SocketAddr) -> Option<IpAddr> {
+    // Connecting a datagram socket sends nothing; it only asks the routing table.
+    let socket = UdpSocket::bind(if server.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).ok()?;
+    socket.connect(server).ok()?;
+    Some(socket.local_addr().ok()?.ip()).filter(|own| !own.is_unspecified())
+}
+
+/// The address under which the first of some servers sees this machine. A server's own address is no worker's.
+pub fn address_for(servers: &[String]) -> Option<IpAddr> {
+    let mut servers = servers.iter().filter_map(|server| server.parse::<SocketAddr>().ok());
+    servers.find_map(|server| source_towards(server).filter(|own| !own.is_loopback() && *own != server.ip()))
 }
 
 fn is_dns_name(name: &str) -> bool {

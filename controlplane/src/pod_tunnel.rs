@@ -7,7 +7,7 @@
 //! - TLS to a webhook or an extension server passes the agent unread.
 
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use ipnet::IpNet;
@@ -42,15 +42,6 @@ pub(crate) fn agent(
         })
     };
     (!source_towards(pod).is_some_and(is_own)).then_some(SocketAddr::new(address, port))
-}
-
-/// The source address of this machine's packets to an address; none without a route.
-pub(crate) fn source_towards(address: SocketAddr) -> Option<IpAddr> {
-    let any: IpAddr =
-        if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    // Connecting a datagram socket sends nothing.
-    let socket = UdpSocket::bind((any, 0)).ok()?;
-    socket.connect(address).and_then(|()| socket.local_addr()).ok().map(|own| own.ip())
 }
 
 /// Turns a connection to an agent into one to a pod.

@@ -17,7 +17,7 @@ crash         wal|mvcc|watch|raftstore|api|src|tests
 clients       wal|mvcc|watch|raftstore|api|src|tests
 surface       wal|mvcc|watch|raftstore|api|src|tests
 '
-CHANGED_ALL='Cargo\.(toml|lock)|\.cargo/.*|\.ci/.*|rust-toolchain\.toml|clippy\.toml|scripts/.*'
+CHANGED_ALL='Cargo\.(toml|lock)|\.ci/.*|rust-toolchain\.toml|clippy\.toml|scripts/.*'
 # Documents are read by the tests of the tree, among the integration tests, and by the compiler's documentation.
 CHANGED_TEXT='.*\.md|docs/.*|bench/report/.*|LICENSE|packaging/.*'
 

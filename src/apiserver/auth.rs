@@ -43,13 +43,19 @@ fn unusable(flag: &str, file: &Path) -> StartError {
     StartError::new(format!("use {}", file.display()), format!("correct the file, or --{flag}"))
 }
 
+/// The bytes of a file. A byte order mark would become a part of the first token.
+fn read_as_utf8(file: &Path) -> std::io::Result<Vec<u8>> {
+    let bytes = fs::read(file)?;
+    Ok(keelson_kubeconfig::text::decode(&bytes).map_or(bytes, String::into_bytes))
+}
+
 fn read(flag: &str, file: &Path) -> Result<Vec<u8>, StartError> {
-    fs::read(file).map_err(|error| unusable(flag, file).caused_by(error))
+    read_as_utf8(file).map_err(|error| unusable(flag, file).caused_by(error))
 }
 
 /// Reads a file that a configuration file refers to.
 fn content(name: &str) -> Result<Vec<u8>, String> {
-    fs::read(name).map_err(|error| format!("{name}: {error}"))
+    read_as_utf8(name.as_ref()).map_err(|error| format!("{name}: {error}"))
 }
 
 impl Auth {
@@ -82,7 +88,7 @@ impl Auth {
     pub(super) async fn reload_loop(config: Config, policies: Option<Arc<Policies>>, server: Arc<Server>) {
         let mut reloads = lifecycle::reload_requests();
         let files = [&config.authentication, &config.authorization];
-        let mut known = files.map(|file| file.as_ref().and_then(|file| fs::read(file).ok()));
+        let mut known = files.map(|file| file.as_ref().and_then(|file| read_as_utf8(file).ok()));
         if known.iter().all(Option::is_none) {
             return;
         }
@@ -93,7 +99,7 @@ impl Auth {
             }
             for (at, file) in files.into_iter().enumerate() {
                 let Some(file) = file else { continue };
-                let found = fs::read(file).map_err(|error| error.to_string());
+                let found = read_as_utf8(file).map_err(|error| error.to_string());
                 if found.as_ref().ok() == known[at].as_ref() {
                     continue;
                 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures::future;
 use keelson_controllers::{Options, local_path};
-use keelson_controlplane::components::{CLUSTER_CIDR, Component, Components, ConfigurationFile};
+use keelson_controlplane::components::{Component, Components, ConfigurationFile};
 use keelson_controlplane::machine;
 use keelson_controlplane::serve::ControlPlane;
 use keelson_edge::clock;
@@ -63,9 +63,10 @@ impl Running {
                 identity: identity.clone(),
                 signer: Arc::new(control_plane.signer(trusted, authority.to_owned())),
                 enabled: config.controllers.clone(),
-                cluster_cidrs: vec![CLUSTER_CIDR.to_owned()],
+                cluster_cidrs: config.network.cluster_cidrs.iter().map(ToString::to_string).collect(),
             };
-            running.spawn(clients.controllers(options).with_autoscaler(config.autoscaler));
+            let controllers = clients.controllers(options).with_autoscaler(config.autoscaler);
+            running.spawn(controllers.with_node_masks(config.network.node_masks));
         }
         if local_path::is_enabled(&config.controllers) {
             // Charts written for kind and minikube name the class `standard`.

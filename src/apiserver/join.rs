@@ -14,7 +14,7 @@ use futures::future;
 use keelson_api::AppState;
 use keelson_client::Client;
 use keelson_controlplane::ambient::SystemClock;
-use keelson_controlplane::components::{CLUSTER_CIDR, Components};
+use keelson_controlplane::components::Components;
 use keelson_edge::clock;
 use keelson_edge::tls::PeerIdentity;
 use keelson_join::{Approver, ClusterInfo, Error, Role, Token, files, nodes, publish_server_names, tokens};
@@ -22,8 +22,8 @@ use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
 
 use super::Api;
-use crate::config::EffectiveConfig;
 use crate::config::apiserver::ApiServer;
+use crate::config::{EffectiveConfig, network};
 use crate::join::folder::{Folder, Record};
 use crate::join::members::Members;
 
@@ -122,7 +122,10 @@ fn own_names(api: &ApiServer) -> Vec<String> {
     // A server at one address leaves the machine's others to a worker.
     if !api.address.is_unspecified() {
         let own = [Some(api.address), api.advertised];
-        names.retain(|name| name.parse().ok().is_none_or(|address| own.contains(&Some(address))));
+        names.retain(|name| {
+            name.parse().ok().is_none_or(|address| own.contains(&Some(address)))
+                || api.network.server_names.contains(name)
+        });
     }
     if let Some(host) = &api.serving.external_host {
         let without_port = host.rsplit_once(':').filter(|_| host.parse::<IpAddr>().is_err());
@@ -142,8 +145,14 @@ async fn publish(components: &Components, api: &ApiServer, address: SocketAddr) 
         ca: std::fs::read_to_string(&path).map_err(Error::io("read", &path))?,
         service_range: api.services.to_string(),
         cluster_dns: api.services.dns().to_string(),
-        cluster_cidr: CLUSTER_CIDR.to_owned(),
+        cluster_cidr: api.network.cluster_cidr(),
+        cluster_domain: Some(api.network.domain.clone()).filter(|domain| domain != network::DOMAIN),
     };
+    if let Ok(before) = ClusterInfo::read(&components.admin_client()).await
+        && let Err(error) = crate::join::start::check_settings(api, &before)
+    {
+        tracing::warn!(%error, remedy = error.remedy(), "changing a setting of the cluster, which joined nodes do not follow");
+    }
     components.grant_network_to_all_nodes().await.map_err(Error::api("grant the nodes their rights"))?;
     let published = info.publish(&components.admin_client(), &format!("https://{address}")).await;
     published.map_err(Error::api("publish the cluster's settings"))

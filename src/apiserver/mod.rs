@@ -419,6 +419,8 @@ fn names(config: &ApiServer) -> Vec<String> {
         "kubernetes.default.svc.cluster.local",
     ];
     names.extend(service.map(str::to_owned));
+    names.push(format!("kubernetes.default.svc.{}", config.network.domain));
+    names.extend_from_slice(&config.network.server_names);
     names.extend(machine::names());
     let mut seen = std::collections::HashSet::new();
     names.retain(|name| seen.insert(name.clone()));

@@ -1,4 +1,4 @@
-//! `keelson agent`, `keelson image load` and `keelson down`: the commands of a real node.
+//! `keelson agent` and `keelson down`: the commands of a real node.
 
 use std::net::IpAddr;
 use std::os::fd::AsFd as _;
@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint, value_parser};
+use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint};
 use keelson_agent::{DEFAULT_ROOT_DIR, Error, Options, Removed};
 use keelson_controlplane::ambient::SystemClock;
 
@@ -25,23 +25,7 @@ pub(super) fn trees() -> [Command; 3] {
         .value_parser(agent::absolute)
         .default_value(DEFAULT_ROOT_DIR)
         .help("Root directory of the node agent");
-    let load = Command::new("load")
-        .about("Load the images of an archive into this machine's node, without a registry")
-        .args([
-            Arg::new("file")
-                .value_name("FILE")
-                .value_hint(ValueHint::FilePath)
-                .value_parser(value_parser!(PathBuf))
-                .required(true)
-                .help("Archive of docker save or podman save, or an OCI layout as a tar file; plain or gzip; - for stdin"),
-            Arg::new("name").long("name").value_name("IMAGE").help("A name for the archive's one image"),
-            root_dir.clone(),
-        ])
-        .after_help(
-            "A pod whose image has the tag latest, or none, asks a registry all the same unless its imagePullPolicy is \
-             IfNotPresent or Never.\n\nExample:\n  docker save app:1.0 | sudo keelson image load -\n  kubectl run app \
-             --image=app:1.0",
-        );
+    let image = super::image::tree(&root_dir);
     let down = Command::new("down")
         .about("Stop this machine's node and remove its containers, mounts, cgroups, interfaces and rules")
         .args([
@@ -56,8 +40,7 @@ pub(super) fn trees() -> [Command; 3] {
              cluster's objects stay in its data folder, so the next keelson up starts their pods again.\n\nExample:\n  sudo \
              keelson down",
         );
-    let image = Command::new("image").about("Manage the images of this machine's node");
-    [agent::command(), image.subcommand_required(true).subcommand(load), down]
+    [agent::command(), image, down]
 }
 
 /// Runs the node agent until it is asked to stop.
@@ -73,11 +56,7 @@ pub(super) async fn run_until_stopped(options: &Options, given: &ArgMatches) -> 
         lifecycle::notify_ready();
     };
     tokio::select! {
-        failed = keelson_agent::run(options, Arc::new(SystemClock), started) => Err(failed),
-        () = lifecycle::stop_requested() => {
-            tracing::info!("node agent stopped; containers keep running");
-            Ok(())
-        }
+        ended = keelson_agent::run_until(options, Arc::new(SystemClock), started, lifecycle::stop_requested()) => ended,
         () = restart_after_move(options.node_ips[0]), if follows_address => Ok(()),
     }
 }
@@ -111,25 +90,22 @@ pub(super) fn supervise(arguments: &[String]) -> ExitCode {
     })
 }
 
+/// `keelson agent shelter [ROOT_DIR]`: the step of an upgrade before the restart of a plain unit.
+pub(super) fn shelter(root_dir: Option<&String>) -> ExitCode {
+    let root_dir = Path::new(root_dir.map_or(DEFAULT_ROOT_DIR, String::as_str));
+    block_on(&warnings(), async { keelson_agent::shelter_running(root_dir) }, |()| ExitCode::SUCCESS)
+}
+
 /// Runs a command that has the agent's flags and ends by a signal.
 fn serve(matches: &ArgMatches, work: impl AsyncFnOnce(&Flags) -> Result<(), Error>) -> ExitCode {
     let flags = match agent::read(matches) {
         Ok(flags) => flags,
         Err(error) => return report::config(&error),
     };
-    if lifecycle::install().is_err() {
+    if lifecycle::install_for_agent().is_err() {
         return report::usage("cannot handle signals", "check the limit of open files", 1);
     }
     block_on(&flags.logging, work(&flags), |()| lifecycle::finish())
-}
-
-pub(super) fn load(matches: &ArgMatches) -> ExitCode {
-    let file = matches.get_one::<PathBuf>("file").expect("it is required");
-    let name = matches.get_one::<String>("name").map(String::as_str);
-    let work = keelson_agent::load_images(root_dir(matches), file, name, Arc::new(SystemClock));
-    block_on(&warnings(), work, |names| {
-        report::print(&names.iter().map(|name| format!("loaded {name}\n")).collect::<String>())
-    })
 }
 
 pub(super) fn down(matches: &ArgMatches) -> ExitCode {
@@ -154,7 +130,7 @@ pub(super) fn down(matches: &ArgMatches) -> ExitCode {
     })
 }
 
-fn root_dir(matches: &ArgMatches) -> &Path {
+pub(super) fn root_dir(matches: &ArgMatches) -> &Path {
     matches.get_one::<PathBuf>("root-dir").expect("it has a default")
 }
 

@@ -226,7 +226,9 @@ fn service() -> Command {
         Arg::new(name).long(name).value_hint(ValueHint::AnyPath).default_value(default).help(help)
     };
     Command::new("service")
-        .about("Show the systemd unit for this machine, or write it")
+        .about("Run a server or a joined machine under systemd; without a command, show or write the unit of a store")
+        .subcommands(super::install::cluster::trees())
+        .args_conflicts_with_subcommands(true)
         .args([
             Arg::new("write")
                 .long("write")
@@ -245,7 +247,7 @@ fn service() -> Command {
                 .value_hint(ValueHint::FilePath)
                 .help("The program (default: this one)"),
         ])
-        .after_help("Example:\n  keelson install service --write --user=keelson")
+        .after_help("Example:\n  sudo keelson install service server\n  keelson install service --write --user=keelson")
 }
 
 fn store_flags(command: Command) -> Command {
@@ -277,7 +279,7 @@ pub(super) fn flag(setting: &'static Setting) -> Arg {
     if setting.default.is_empty() { arg } else { arg.default_value(setting.default) }
 }
 
-fn output(forms: &[&'static str]) -> Arg {
+pub(super) fn output(forms: &[&'static str]) -> Arg {
     Arg::new("output")
         .long("output")
         .short('o')

@@ -5,10 +5,13 @@
 
 use std::process::ExitCode;
 
+use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint};
 
 use super::report;
+use crate::config::apiserver::CLIENT_SOCKET;
 use crate::config::duration;
+use crate::join::folder::Folder;
 use crate::replace::plan::{Seen, Step, Wanted};
 use crate::replace::{Access, Remote, RemoteError, ReplaceError, look, replace};
 
@@ -22,7 +25,7 @@ pub(super) fn tree() -> Command {
             .arg(Arg::new("old").value_name("OLD_ID").required(true).help("ID of the member to replace, as member list shows it"))
             .arg(option("name", "Name of the new member").required(true))
             .arg(option("peer-urls", "Peer URLs of the new member, separated by commas").required(true))
-            .arg(option("endpoints", "Endpoints of the cluster, separated by commas").default_value("http://127.0.0.1:2379"))
+            .arg(option("endpoints", "Endpoints of the cluster, separated by commas; after the default, the socket of this machine's server is tried").default_value("http://127.0.0.1:2379"))
             .arg(file("cacert", "CA that signs the members' certificates"))
             .arg(file("cert", "Certificate of this client"))
             .arg(file("key", "Key of the client certificate"))
@@ -58,13 +61,13 @@ pub(super) fn run(matches: &ArgMatches) -> ExitCode {
         Some(None) => return report::usage("--user has no password", "write --user=name:password", 2),
     };
     let path = |name: &str| matches.get_one::<String>(name).map(Into::into);
-    let access = Access {
-        endpoints: list("endpoints"),
-        ca: path("cacert"),
-        cert: path("cert"),
-        key: path("key"),
-        user,
-    };
+    let mut endpoints = list("endpoints");
+    if matches.value_source("endpoints") == Some(ValueSource::DefaultValue) {
+        let socket =
+            Folder::usual().map(|folder| folder.0.join(CLIENT_SOCKET)).filter(|socket| socket.exists());
+        endpoints.extend(socket.map(|socket| format!("unix://{}", socket.display())));
+    }
+    let access = Access { endpoints, ca: path("cacert"), cert: path("cert"), key: path("key"), user };
     let wanted = Wanted { old, name: text("name"), peer_urls: list("peer-urls") };
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,

@@ -13,6 +13,7 @@ mod components;
 mod config;
 mod ctl;
 mod doctor;
+mod image;
 mod install;
 mod join;
 mod leave;
@@ -79,8 +80,12 @@ fn keelson(arguments: &[String], rest: &[String]) -> ExitCode {
         // The load generator has a command line of its own.
         ["bench", ..] => return keelson_bench::cli::run(rest),
         ["agent", "supervise", ..] => return agent::supervise(&rest[2..]),
+        ["agent", "shelter", ..] => return agent::shelter(rest.get(2)),
         ["ctl", ..] => return ctl::run("keelson ctl", &rest[1..]),
         ["join", ..] => return join::run(&rest[1..]),
+        ["install", "service", role @ ("server" | "join"), ..] => {
+            return install::cluster::run(role, &rest[3..]);
+        }
         ["doctor", ..] => return look(&rest[1..], doctor::run),
         ["upgrade", "check", ..] => return look(&rest[2..], upgrade::check),
         ["upgrade", "finish", ..] => return look(&rest[2..], upgrade::finish),
@@ -123,10 +128,7 @@ fn keelson(arguments: &[String], rest: &[String]) -> ExitCode {
             None => report::usage("install what?", "there is: keelson install service", 2),
         },
         Some(("agent", matches)) => agent::run(matches),
-        Some(("image", matches)) => match matches.subcommand() {
-            Some((_, matches)) => agent::load(matches),
-            None => report::usage("keelson image needs a command", "there is: keelson image load", 2),
-        },
+        Some(("image", matches)) => image::run(matches),
         Some(("down", matches)) => agent::down(matches),
         Some(("token", matches)) => token::run(matches),
         Some(("why", matches)) => why::run(matches),

@@ -36,7 +36,7 @@ pub(super) fn run_joining(arguments: &[String], flavor: Flavor, joining: Option<
         Ok(Some(plan)) => return several_servers(&resolved, &plan),
         Err(error) => return report::config(&error),
     }
-    match up::prepare(&mut resolved) {
+    match up::prepare(&mut resolved, joining) {
         Ok(()) => {}
         Err(up::Failure::Config(error)) => return report::config(&error),
         Err(up::Failure::Reported) => return ExitCode::FAILURE,
@@ -120,11 +120,17 @@ fn start(resolved: Resolved, joining: Option<&Joining>, fault: Fault) -> Result<
     }
     data_dir::check_not_etcd(&config.member.data_dir)?;
     server::wait_for_folder(&config);
+    server::make_room_for_start(&config);
     if let Err(error) = join::start::prepare(&mut config, joining) {
         return Ok(fault.end(&error));
     }
     if lifecycle::is_stop_requested() || joining.is_some_and(|joining| !joining.starts) {
         return Ok(ended(Ok(()), fault));
+    }
+    if config.api_server.as_ref().is_some_and(|api| api.join.may_generate_peers())
+        && let Some(remark) = config::apiserver::open_peer_port(&config)
+    {
+        tracing::warn!("{remark}");
     }
     if !server::is_initialised(&config) {
         config = match discovery::complete(config) {

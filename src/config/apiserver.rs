@@ -29,6 +29,7 @@ use super::error::ConfigError;
 use super::given::{Given, Source};
 use super::join::{self, Join};
 use super::kubernetes_gates::KubernetesGates;
+use super::network::{self, Network};
 use super::protection::{self, Protection};
 use super::quorum::{self, Quorum};
 use super::scheduler;
@@ -69,6 +70,8 @@ pub struct ApiServer {
     pub admission: Admission,
     /// `--service-cluster-ip-range`.
     pub services: ServiceRange,
+    /// Pod ranges, domain and further names.
+    pub network: Network,
     /// `--service-node-port-range`.
     pub node_ports: PortRange,
     pub kubelets: KubeletFlags,
@@ -249,7 +252,8 @@ pub(super) fn read(
     };
     let port =
         |name: &str| u16::try_from(read.unsigned(name)).map_err(|_| wrong(name, "a port from 0 to 65535"));
-    let services = read.text("service-cluster-ip-range");
+    let services = read.text("service-cluster-ip-range").parse();
+    let services = services.map_err(|expected: String| wrong("service-cluster-ip-range", &expected))?;
     let controllers = if as_upstream { Vec::new() } else { read.list("controllers") };
     check_controllers(&controllers)?;
     let certificates = read.path("cert-dir").unwrap_or_else(|| match as_upstream {
@@ -288,9 +292,8 @@ pub(super) fn read(
             .parse()
             .map_err(|expected: String| wrong("runtime-config", &expected))?,
         admission: admission::read(given)?,
-        services: services
-            .parse()
-            .map_err(|expected: String| wrong("service-cluster-ip-range", &expected))?,
+        services,
+        network: network::read(given, &services)?,
         node_ports,
         kubelets: KubeletFlags {
             addressing: Kubelets {
@@ -446,16 +449,23 @@ pub(super) fn check(config: &EffectiveConfig, remarks: &mut Vec<String>) -> Resu
              --trusted-ca-file, so that clients must show a certificate",
         ));
     }
-    let open = |url: &&Url| {
-        url.socket_path().is_none() && !(url.is_secure() && config.peer_tls.demands_client_cert())
-    };
-    if let Some(url) = listen.peer_urls.iter().find(open) {
-        remarks.push(format!(
-            "--listen-peer-urls: {url} shows every Secret of the cluster to whoever reaches it; give https and \
-             --peer-trusted-ca-file, or keep others off that network"
-        ));
+    // The start knows whether generated peer settings replace these.
+    if !api.join.may_generate_peers() {
+        remarks.extend(open_peer_port(config));
     }
     Ok(())
+}
+
+/// A warning about a peer URL that asks for no certificate.
+pub(crate) fn open_peer_port(config: &EffectiveConfig) -> Option<String> {
+    let is_open = |url: &&Url| {
+        url.socket_path().is_none() && !(url.is_secure() && config.peer_tls.demands_client_cert())
+    };
+    let url = config.listen.peer_urls.iter().find(is_open)?;
+    Some(format!(
+        "--listen-peer-urls: {url} shows every Secret of the cluster to whoever reaches it; give https and --peer-trusted-ca-file, or \
+         keep others off that network"
+    ))
 }
 
 #[cfg(test)]

@@ -19,7 +19,7 @@ use super::error::ConfigError;
 use super::given::{Given, Source};
 use super::setting::{FileKey, Kind, Setting};
 use super::suggest;
-use super::table::{Table, retired};
+use super::table::{Table, retired, separator};
 
 /// Reads a file into settings, and returns remarks for the log.
 ///
@@ -148,6 +148,7 @@ impl Reader<'_> {
     }
 
     fn set(&mut self, setting: &'static Setting, value: &Yaml) -> Result<(), ConfigError> {
+        let separator = separator(setting, self.table);
         let text = match value {
             Yaml::Null => return Ok(()),
             // YAML knows three spellings of each of these words, and a switch may have any.
@@ -167,11 +168,15 @@ impl Reader<'_> {
                 }
                 _ => number.to_string(),
             },
-            Yaml::Array(items) if matches!(setting.kind, Kind::List | Kind::Urls | Kind::Origins) => items
-                .iter()
-                .map(|item| item.as_str().map_or_else(|| item.to_string(), str::to_owned))
-                .collect::<Vec<_>>()
-                .join(","),
+            Yaml::Array(items)
+                if separator.is_some() || matches!(setting.kind, Kind::List | Kind::Urls | Kind::Origins) =>
+            {
+                items
+                    .iter()
+                    .map(|item| item.as_str().map_or_else(|| item.to_string(), str::to_owned))
+                    .collect::<Vec<_>>()
+                    .join(&separator.unwrap_or(',').to_string())
+            }
             Yaml::Object(_) | Yaml::Array(_) => {
                 return Err(ConfigError::FileSyntax {
                     path: self.path.to_owned(),

@@ -29,6 +29,13 @@ pub struct Join {
     pub member: Option<Member>,
 }
 
+impl Join {
+    /// Whether the peer settings are not the operator's, so that the start may generate them.
+    pub(crate) fn may_generate_peers(&self) -> bool {
+        self.is_server && self.by_hand.is_none()
+    }
+}
+
 /// A server of a cluster that machines join.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {

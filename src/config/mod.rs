@@ -33,6 +33,7 @@ pub mod help;
 pub mod join;
 mod kubernetes_gates;
 pub mod log_rotation;
+pub mod network;
 pub mod print;
 pub mod protection;
 pub mod quorum;

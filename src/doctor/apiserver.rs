@@ -1,4 +1,4 @@
-//! The Kubernetes API: whether it answers, or could have its port.
+//! The Kubernetes API: whether it answers, or could have its port, and whether the cluster's ranges are free.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -6,6 +6,7 @@ use keelson_ctl::{Settings, inspect};
 
 use super::{Finding, Level, machine};
 use crate::config::apiserver::ApiServer;
+use crate::config::network::service_ranges;
 
 pub(super) async fn examine(api: &ApiServer) -> Finding {
     let host = match api.address {
@@ -36,4 +37,24 @@ pub(super) async fn examine(api: &ApiServer) -> Finding {
         return Finding::ok(found.check, "in use; keelson up takes the next free one");
     }
     found
+}
+
+/// The overlaps of the Service and pod ranges with this machine's networks.
+pub(super) fn ranges(api: &ApiServer) -> Vec<Finding> {
+    let check = "ranges of Services and pods";
+    match keelson_agent::overlaps(&service_ranges(&api.services), &api.network.cluster_cidrs) {
+        Ok(overlaps) if overlaps.is_empty() => {
+            let seen = format!(
+                "{} and {} overlap no route; hosts behind the default route are unknown",
+                api.services,
+                api.network.cluster_cidr()
+            );
+            vec![Finding::ok(check, seen)]
+        }
+        Ok(overlaps) => overlaps
+            .into_iter()
+            .map(|overlap| Finding::warning(check, overlap.problem, overlap.remedy))
+            .collect(),
+        Err(error) => vec![Finding::warning(check, error.to_string(), "compare them with ip route")],
+    }
 }

@@ -79,6 +79,7 @@ pub async fn examine(config: &EffectiveConfig, settings: &Settings) -> Vec<Findi
     findings.extend(of_cluster);
     if let Some(api) = api {
         findings.push(apiserver::examine(api).await);
+        findings.extend(apiserver::ranges(api));
     }
     findings
 }

@@ -90,7 +90,7 @@ impl Folder {
         }
         Err(Error::new(
             format!("there is no {}", path.display()),
-            "give the --data-dir of a keelson server that has started; a cluster of keelson up takes no joins",
+            "give the --data-dir of a keelson server that has started, such as /var/lib/keelson; a cluster of keelson up takes no joins",
         ))
     }
 

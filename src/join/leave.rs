@@ -163,6 +163,7 @@ impl Leave {
     /// The local steps of a server that is no member any more.
     async fn finish(&self, folder: &Folder, record: &Record, tell: &dyn Fn(&str)) -> Result<(), Error> {
         folder.mark_left()?;
+        disable(crate::systemd::unit_of_server(&folder.0), tell)?;
         let path = folder.0.display();
         let stopped = async {
             while crate::server::is_folder_in_use(&folder.0, &folder.0.join("wal")) {
@@ -196,11 +197,21 @@ impl Leave {
             tell("the node's agent and its remaining containers are yours to stop");
             return Ok(());
         }
+        disable(keelson_agent::unit_of(self.root_dir()).await.as_deref(), tell)?;
         let down = keelson_agent::down(self.root_dir(), self.resets, super::clock());
         awaiting("the containers to stop", tell, down).await.map_err(of_agent)?;
         tell("stopped the node, and removed its containers and credentials");
         Ok(())
     }
+}
+
+/// Ends the unit that would start the machine's part again.
+fn disable(unit: Option<&str>, tell: &dyn Fn(&str)) -> Result<(), Error> {
+    if let Some(unit) = unit {
+        crate::systemd::systemctl(&["disable", "--now", unit])?;
+        tell(&format!("disabled {unit}"));
+    }
+    Ok(())
 }
 
 /// Runs a step, and says at intervals `what` it waits for.

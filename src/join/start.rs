@@ -9,13 +9,13 @@
 //! - A server that was never asked to take joins starts without them if it cannot prepare for them.
 //! - The peers' CA signs nothing but servers, so its certificate alone admits a caller, from whatever address.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 
 use keelson_controlplane::certificates::{self, AUTHORITY_FILES, PeerCertificates};
 use keelson_controlplane::machine;
 use keelson_edge::clock;
 use keelson_join::server::{Admitted, Applicant, request_admission};
-use keelson_join::{Key, Token, files};
+use keelson_join::{ClusterInfo, Key, Token, files};
 
 use super::Joining;
 use super::folder::{Folder, JOIN_KEY, Record};
@@ -23,6 +23,7 @@ use crate::config::EffectiveConfig;
 use crate::config::apiserver::ApiServer;
 use crate::config::effective::Tls;
 use crate::config::join::{Join, Member};
+use crate::config::network::DOMAIN;
 use crate::config::url::Url;
 
 use crate::lifecycle;
@@ -146,7 +147,7 @@ fn has_generated_peers(join: &Join, has_record: bool, is_old: bool, joins: bool)
             format!("--{flag} is set, but keelson join generates the settings of the store's peers");
         return Err(StartError::new(problem, "drop the flag"));
     }
-    if join.is_server && join.by_hand.is_none() {
+    if join.may_generate_peers() {
         return Ok(joins || has_record || join.peer_port.is_some() || (!is_old && join.closed_by.is_none()));
     }
     if has_record {
@@ -286,15 +287,12 @@ fn configure(
 
 /// The source address of the route to the other servers, or else the machine's main address.
 fn own_address(servers: &[String]) -> IpAddr {
-    // Connecting a datagram socket sends nothing; it only asks the routing table.
-    let towards = |server: &String| {
-        let server: SocketAddr = server.parse().ok()?;
-        let socket = UdpSocket::bind(if server.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).ok()?;
-        socket.connect(server).ok()?;
-        Some(socket.local_addr().ok()?.ip())
-    };
     let any = || machine::names().iter().find_map(|name| name.parse().ok());
-    let found = servers.iter().find_map(towards).or_else(machine::main_address).or_else(any);
+    let found = servers
+        .iter()
+        .find_map(|server| machine::source_towards(server.parse().ok()?))
+        .or_else(machine::main_address)
+        .or_else(any);
     found.unwrap_or(Ipv4Addr::LOCALHOST.into())
 }
 
@@ -352,17 +350,31 @@ fn join(folder: &Folder, api: &ApiServer, record: &Record, joining: &Joining) ->
     Ok(true)
 }
 
+/// Refuses settings that differ from those which the cluster has published.
+pub(crate) fn check_settings(api: &ApiServer, info: &ClusterInfo) -> Result<(), StartError> {
+    let settings = [
+        ("service-cluster-ip-range", api.services.to_string(), info.service_range.as_str()),
+        ("cluster-cidr", api.network.cluster_cidr(), &info.cluster_cidr),
+        ("cluster-domain", api.network.domain.clone(), info.cluster_domain.as_deref().unwrap_or(DOMAIN)),
+    ];
+    let differing = settings.iter().filter(|(_, here, there)| here != there);
+    let (problems, flags): (Vec<_>, Vec<_>) = differing
+        .map(|(flag, here, there)| {
+            (format!("--{flag} is {here} here, and {there} in the cluster"), format!("--{flag}={there}"))
+        })
+        .unzip();
+    if problems.is_empty() {
+        Ok(())
+    } else {
+        Err(StartError::new(problems.join("; "), format!("give {}", flags.join(" "))))
+    }
+}
+
 async fn ask(api: &ApiServer, record: &Record, joining: &Joining) -> Result<(Admitted, Key), StartError> {
     let (token, clock) = (&joining.token, super::clock());
     let deadline = clock.uptime().saturating_add(joining.timeout);
     let found = keelson_join::discover(token, deadline, &clock).await?;
-    let range = &found.info.service_range;
-    if *range != api.services.to_string() {
-        return Err(StartError::new(
-            format!("--service-cluster-ip-range is {} here, and {range} in the cluster", api.services),
-            format!("give --service-cluster-ip-range={range}"),
-        ));
-    }
+    check_settings(api, &found.info)?;
     let key = Key::load_or_create(&api.certificates.join(JOIN_KEY))?;
     let applicant =
         Applicant { name: record.name.clone(), peer_url: record.peer_url.clone(), names: peer_names(api) };

@@ -7,6 +7,7 @@
 use std::net::{Ipv4Addr, TcpListener};
 
 use clap::ArgMatches;
+use futures::future::OptionFuture;
 use keelson_agent::{Options, RuntimeOptions};
 use keelson_join::{Error, Standing, Token, Worker, WorkerRecord};
 
@@ -35,7 +36,7 @@ pub(crate) fn parse(arguments: &[String]) -> Result<ArgMatches, clap::Error> {
 
 /// Joins unless that is done, and writes the agent's files. `given` is [`parse`] of `arguments`, and `options` are read from it.
 pub(crate) async fn join(
-    joining: &Joining,
+    joining: Option<&Joining>,
     worker: Worker,
     (arguments, given, options): (&[String], &ArgMatches, &Options),
 ) -> Result<Joined, Error> {
@@ -50,16 +51,26 @@ pub(crate) async fn join(
     let standing = worker.standing(clock.now())?;
     let mut node = options.node_name.clone();
     if let Standing::Joined(record) | Standing::Expired(record, _) = &standing {
-        worker.check_cluster(&joining.token)?;
+        joining.map(|joining| worker.check_cluster(&joining.token)).transpose()?;
         if agent::is_given(given, "hostname-override") && node != record.node {
             let problem = format!("--hostname-override={node}: this machine has joined as {}", record.node);
             return Err(Error::new(problem, "drop the flag, or run keelson leave first"));
         }
         node.clone_from(&record.node);
     }
-    let record = worker.join(&joining.token, &node, joining.timeout, &clock).await?;
+    let record = match (joining, standing) {
+        (Some(joining), _) => worker.join(&joining.token, &node, joining.timeout, &clock).await?,
+        (None, Standing::Joined(record)) => record,
+        (None, _) => {
+            let remedy = "give a new one; keelson token create, on a server, prints it";
+            return Err(Error::new("the node's certificate has expired, and there is no token", remedy));
+        }
+    };
     let is_free = |port: &u16| TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).is_ok();
-    let port = BALANCER_PORTS.clone().find(is_free).unwrap_or(BALANCER_PORTS.start);
+    // A lower port is free only until the server of this machine has started.
+    let first =
+        worker.last_port().filter(|port| BALANCER_PORTS.contains(port)).unwrap_or(BALANCER_PORTS.start);
+    let port = (first..BALANCER_PORTS.end).find(is_free).unwrap_or(first);
     worker.prepare(&record, &format!("127.0.0.1:{port}"))?;
     drop(claim);
 
@@ -75,7 +86,7 @@ pub(crate) async fn join(
 
 impl Joined {
     /// Confirms the join, renews the certificates when they are due, and looks at them at each SIGHUP; never returns.
-    pub(crate) async fn keep_renewing(&self, token: &Token) {
+    pub(crate) async fn keep_renewing(&self, token: Option<&Token>) {
         let addresses = self.has_generated_certificate.then_some(self.options.node_ips.as_slice());
         let (mut hangups, clock) = (lifecycle::reload_requests(), super::clock());
         let renewals = async {
@@ -86,7 +97,9 @@ impl Joined {
                 }
             }
         };
-        let ((), ()) = tokio::join!(self.worker.confirm((&self.record, token), &clock), renewals);
+        let confirmation =
+            OptionFuture::from(token.map(|token| self.worker.confirm((&self.record, token), &clock)));
+        let (_, ()) = tokio::join!(confirmation, renewals);
     }
 }
 
@@ -101,6 +114,7 @@ fn agent_flags(worker: &Worker, record: &WorkerRecord, given: &Options) -> Vec<S
         format!("--cluster-dns={}", record.cluster_dns),
         format!("--api-servers={}", record.servers.join(",")),
     ];
+    flags.extend(record.cluster_domain.iter().map(|domain| format!("--cluster-domain={domain}")));
     if matches!(given.runtime, RuntimeOptions::Own(_)) {
         flags.push(format!("--cluster-cidr={}", record.cluster_cidr));
     }

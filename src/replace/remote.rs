@@ -11,11 +11,13 @@ use keelson_proto::etcdserverpb as pb;
 use pb::auth_client::AuthClient;
 use pb::cluster_client::ClusterClient;
 use pb::maintenance_client::MaintenanceClient;
+use tokio::net::{TcpStream, UnixStream};
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::{Channel, Endpoint, Uri};
 use tonic::{Code, Request, Status};
 
 use super::plan::Seen;
+use crate::config::url::Url;
 
 /// A member that is well answers in milliseconds.
 const HEALTH_WAIT: Duration = Duration::from_secs(3);
@@ -131,11 +133,17 @@ impl Remote {
         for url in &member.client_ur_ls {
             let Ok(channel) = channel(&self.connector, url, HEALTH_WAIT) else { continue };
             let status = MaintenanceClient::new(channel).status(self.request(pb::StatusRequest {})).await;
-            if let Ok(status) = status {
-                return status.get_ref().leader != 0;
+            if let Ok(status) = status.map(tonic::Response::into_inner)
+                && status.header.is_some_and(|header| header.member_id == member.id)
+            {
+                return status.leader != 0;
             }
         }
-        false
+        // The socket of a server on another machine is out of reach, and may have the path of this machine's.
+        member.client_ur_ls.iter().any(|url| socket_of(url).is_some())
+            && futures::future::join_all(member.peer_ur_ls.iter().map(|url| is_listening(url)))
+                .await
+                .contains(&true)
     }
 
     pub(super) async fn add_learner(&self, peer_urls: &[String]) -> Result<u64, RemoteError> {
@@ -192,7 +200,27 @@ async fn login(
     token.map(Some).map_err(|_| refused("log in")(Status::internal("the token is no text")))
 }
 
+/// The path of a URL that names a Unix socket without TLS.
+fn socket_of(url: &str) -> Option<PathBuf> {
+    Url::parse(url).ok().filter(|url| !url.is_secure())?.socket_path()
+}
+
+/// Whether something listens at a peer URL.
+async fn is_listening(url: &str) -> bool {
+    let Some(address) = Url::parse(url).ok().and_then(|url| url.authority()) else { return false };
+    matches!(tokio::time::timeout(HEALTH_WAIT, TcpStream::connect(address)).await, Ok(Ok(_)))
+}
+
 fn channel(connector: &PeerConnector, url: &str, wait: Duration) -> Result<Channel, RemoteError> {
+    if let Some(path) = socket_of(url) {
+        let connect = tower::service_fn(move |_: Uri| {
+            let path = path.clone();
+            async move { UnixStream::connect(path).await.map(TokioIo::new) }
+        });
+        return Ok(Endpoint::from_static("http://localhost")
+            .timeout(wait)
+            .connect_with_connector_lazy(connect));
+    }
     let url = if url.contains("://") { url.to_owned() } else { format!("http://{url}") };
     let connector = Arc::new(connector.clone());
     // The scheme decides about TLS in the connector; tonic must not.

@@ -170,6 +170,7 @@ async fn start_here(
     };
     let engine =
         RocksEngine::open(&db_dir, RocksOptions::default()).map_err(|error| engine_error(Box::new(error)))?;
+    let engine = engine.awaiting_room(super::disk_space::room_for_flush(config));
     let store =
         Store::open(engine, StoreOptions::default()).map_err(|error| engine_error(Box::new(error)))?;
     let hub_options = HubOptions {

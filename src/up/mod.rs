@@ -10,7 +10,7 @@
 //! `keelson server --runtime=containerd` has the same processes. It becomes the owner of its data folder instead of the calling user.
 //!
 //! # Invariants
-//! - Root is given up before the server opens a log, a data folder or a kubeconfig, and before it has a thread.
+//! - Root is given up before the server writes to a log, a data folder or a kubeconfig, and before it has a thread.
 //! - The agent's flags are fixed before that. Afterwards the supervisor takes only certificates from the server.
 
 pub(crate) mod servers;
@@ -20,20 +20,25 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use keelson_agent::{Account, NodeCredentials, Options};
-use keelson_controlplane::components::CLUSTER_CIDR;
+use keelson_agent::{Account, NodeCredentials, Options, Reserved};
 use keelson_controlplane::machine;
 use rustix::process::DumpableBehavior;
+use rustix::thread::{CapabilitySet, CapabilitySets};
 
 use crate::config::apiserver::{ApiServer, RealNode, Runtime};
 use crate::config::effective::Logging;
 use crate::config::{ConfigError, Given, Resolved, agent};
+use crate::join::Joining;
+use crate::join::folder::Folder;
 pub(crate) use supervisor::{send, stop};
 
 /// The number of further ports that are tried if a kubelet has the default one.
 const PORTS_TRIED: u16 = 100;
 /// The loopback balancer's port beside a server, which has 6443 itself.
 const BALANCER_PORT: u16 = 6444;
+/// A workstation's disk is often nine tenths full. These are just above the store's own alarm.
+const WORKSTATION_THRESHOLDS: &str =
+    "memory.available<100Mi,nodefs.available<300Mi,nodefs.inodesFree<5000,pid.available<10%";
 
 /// The reasons for which `keelson up` does not go on.
 #[derive(Debug)]
@@ -51,7 +56,7 @@ impl From<ConfigError> for Failure {
 
 /// Chooses the runtime. For containerd it starts the supervisor, becomes the calling user, and fits the configuration to the node.
 /// The process must have no other thread.
-pub(crate) fn prepare(resolved: &mut Resolved) -> Result<(), Failure> {
+pub(crate) fn prepare(resolved: &mut Resolved, joining: Option<&Joining>) -> Result<(), Failure> {
     let Resolved { config, given, remarks, .. } = resolved;
     let Some(api) = config.api_server.as_mut().filter(|api| api.up.is_some() || api.join.is_server) else {
         return Ok(());
@@ -84,8 +89,15 @@ pub(crate) fn prepare(resolved: &mut Resolved) -> Result<(), Failure> {
         return Ok(());
     }
     let balancer_port = balancer_port(api);
-    let (arguments, options) = agent_flags(api, &config.logging, user.as_ref(), balancer_port)?;
+    let joined_at = || Some(Folder(data_dir.clone()).record().ok()??.servers);
+    let servers =
+        api.join.is_server.then(joined_at).flatten().or(joining.map(|joining| joining.token.servers.clone()));
+    let routed = machine::address_for(&servers.unwrap_or_default());
+    let (arguments, options) = agent_flags(api, &config.logging, user.as_ref(), balancer_port, routed)?;
     fit(api, given, &options, balancer_port, remarks);
+    if let Err(error) = keelson_agent::lower_oom_score() {
+        remarks.push(format!("cannot lower the server's OOM score: {error}"));
+    }
     supervisor::start(&arguments)?;
     if let Some(user) = user {
         become_user(&user).map_err(|error| {
@@ -131,7 +143,15 @@ fn is_of_another(folder: &Path, user: &Account) -> bool {
 }
 
 fn become_user(user: &Account) -> std::io::Result<()> {
+    // With this one capability the server may use the blocks that ext4 keeps for root. A pod can fill those, and the store's reserve
+    // would then go back to them.
+    let kept = rustix::thread::capabilities(None)?.effective & CapabilitySet::SYS_RESOURCE;
+    rustix::thread::set_keep_capabilities(true)?;
     user.assume()?;
+    rustix::thread::set_capabilities(
+        None,
+        CapabilitySets { effective: kept, permitted: kept, inheritable: CapabilitySet::empty() },
+    )?;
     // The change of user has made this process's files in /proc root's, and its own metrics read them.
     rustix::process::set_dumpable_behavior(DumpableBehavior::Dumpable)?;
     // SAFETY: the process has no other thread, so nothing reads the environment meanwhile.
@@ -144,12 +164,14 @@ fn become_user(user: &Account) -> std::io::Result<()> {
     Ok(())
 }
 
-/// The agent's flags, and their meaning: the defaults of the command, then those of `--agent-arg`.
+/// The agent's flags, and their meaning: the defaults of the command, then those of `--agent-arg`. `routed` is this machine's
+/// address on the way to the other servers.
 fn agent_flags(
     api: &ApiServer,
     logging: &Logging,
     user: Option<&Account>,
     balancer_port: Option<u16>,
+    routed: Option<IpAddr>,
 ) -> Result<(Vec<String>, Options), ConfigError> {
     let with_defaults = |defaults: &[String]| {
         let all = [defaults, &api.node.agent_args].concat();
@@ -175,10 +197,18 @@ fn agent_flags(
     let mut address = first.node_ips[0];
     if !agent::is_given(&given, "node-ip") {
         let is_own = |address: &IpAddr| machine::names().contains(&address.to_string());
-        let chosen = api.advertised.into_iter().chain([api.address]).find(is_own);
+        let chosen = api
+            .advertised
+            .into_iter()
+            .chain([api.address])
+            .find(is_own)
+            .or(routed.filter(|routed| *routed != address));
         address = chosen.unwrap_or(address);
         // Without the flag, a server's node follows the machine's address.
-        defaults.extend((chosen.is_some() || api.up.is_some()).then(|| format!("--node-ip={address}")));
+        if chosen.is_some() || api.up.is_some() {
+            let addresses = agent::with_other_family(address, &api.network.cluster_cidrs);
+            defaults.extend(addresses.iter().map(|address| format!("--node-ip={address}")));
+        }
     }
     let is_free = |port: &u16| TcpListener::bind((address, *port)).is_ok();
     let port = (first.port..first.port.saturating_add(PORTS_TRIED)).find(is_free).unwrap_or(first.port);
@@ -188,7 +218,9 @@ fn agent_flags(
         format!("--port={port}"),
         "--healthz-port=0".to_owned(),
         format!("--cluster-dns={}", api.services.dns()),
-        format!("--cluster-cidr={CLUSTER_CIDR}"),
+        format!("--cluster-cidr={}", api.network.cluster_cidr()),
+        format!("--cluster-domain={}", api.network.domain),
+        Reserved::flag_for_server(),
         format!("--log-level={level}"),
         format!("--logging-format={}", if logging.json { "json" } else { "text" }),
     ]);
@@ -199,6 +231,7 @@ fn agent_flags(
             "--service-proxy=on".to_owned(),
             // On a workstation's full disk it would remove loaded images, which no registry has.
             "--image-gc-high-threshold=100".to_owned(),
+            format!("--eviction-hard={WORKSTATION_THRESHOLDS}"),
             "--local-image-engines=docker,podman".to_owned(),
         ]);
         defaults.extend(user.map(|user| format!("--local-image-user={}", user.uid)));

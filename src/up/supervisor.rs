@@ -10,10 +10,8 @@ use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Command, Stdio};
 use std::sync::OnceLock;
-use std::time::Duration;
 
 use keelson_agent::{NodeCredentials, PREPARED};
-use keelson_edge::clock;
 use parking_lot::Mutex;
 use rustix::process::Signal;
 use tokio::sync::watch;
@@ -21,9 +19,6 @@ use tokio::sync::watch;
 use super::Failure;
 use crate::config::ConfigError;
 use crate::lifecycle;
-
-/// More than the supervisor gives the agent.
-const STOP_TIME: Duration = Duration::from_secs(8);
 
 struct Supervisor {
     socket: UnixStream,
@@ -86,7 +81,6 @@ pub(crate) async fn stop() {
     let Some(supervisor) = SUPERVISOR.get() else { return };
     drop(supervisor.socket.shutdown(Shutdown::Write));
     let mut has_ended = supervisor.has_ended.subscribe();
-    if clock::within(STOP_TIME, has_ended.wait_for(|has_ended| *has_ended)).await.is_none() {
-        tracing::warn!("the node agent has not ended yet");
-    }
+    // The supervisor bounds the wait, which at a shutdown of the machine includes the pods' grace periods.
+    drop(has_ended.wait_for(|has_ended| *has_ended).await);
 }

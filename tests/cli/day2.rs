@@ -223,3 +223,50 @@ fn the_client_is_a_command_and_a_link() {
         assert_eq!(program.keelson(&["ctl", "completion", shell]).stdout, known);
     }
 }
+
+#[test]
+fn a_servers_unit_is_written_whole_or_beside_the_packages() {
+    let program = Program::new();
+    let (root, units) = (program.folder().join("root"), program.folder().join("root/etc/systemd/system"));
+    let install = |flag: &str| {
+        let arguments = ["install", "service", "server", flag, &format!("--root={}", root.display())];
+        program.keelson_with(&arguments, &[("HTTPS_PROXY", "http://me:secret@proxy.test")])
+    };
+    for wrong in ["--cluster-cidr=10.42.0.0", "--data-dir=relative", "--no-such-flag"] {
+        assert_eq!((install(wrong).code, root.exists()), (Some(2), false), "{wrong}");
+    }
+    assert!(install("--dry-run").stdout.contains("KillMode=mixed") && !root.exists());
+
+    assert_eq!(install("--data-dir=/srv/my data").code, Some(0));
+    let unit = std::fs::read_to_string(units.join("keelson-server.service")).unwrap();
+    assert!(
+        unit.contains(" server --runtime=containerd \"--data-dir=/srv/my data\"\n")
+            && !unit.contains("secret"),
+        "{unit}"
+    );
+    assert!(std::fs::read_to_string(root.join("etc/keelson/environment")).unwrap().contains("secret"));
+    assert!(units.join("cri-containerd-.scope.d/keelson.conf").exists());
+
+    std::fs::create_dir_all(root.join("usr/lib/systemd/system")).unwrap();
+    std::fs::rename(
+        units.join("keelson-server.service"),
+        root.join("usr/lib/systemd/system/keelson-server.service"),
+    )
+    .unwrap();
+    assert_eq!(install("--tls-san=api.test").code, Some(0));
+    let drop_in = std::fs::read_to_string(units.join("keelson-server.service.d/command.conf")).unwrap();
+    assert!(
+        drop_in.starts_with("[Service]\nExecStart=\nExecStart=")
+            && drop_in.ends_with(" --tls-san=api.test\n"),
+        "{drop_in}"
+    );
+}
+
+#[test]
+fn flags_of_the_agent_may_be_a_list_in_the_file() {
+    let program = Program::new();
+    let file = program.folder().join("server.yml");
+    std::fs::write(&file, "agent-arg:\n- --node-labels=a=1,b=2\n- max-pods=5\n").unwrap();
+    let shown = program.keelson(&["config", "print", "server", &format!("--config-file={}", file.display())]);
+    assert!(shown.stdout.contains("--node-labels=a=1,b=2;max-pods=5"), "{shown:?}");
+}

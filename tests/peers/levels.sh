@@ -1,5 +1,5 @@
 #!/bin/sh
-# Builds the Keelson of each earlier format level from this clone's history into the cache, then runs a command.
+# Builds the Keelson of each format level from this clone's history into the cache, then runs a command.
 #
 #   tests/peers/levels.sh [COMMAND...]            builds what is missing: some ten minutes for each level, once
 #   tests/peers/levels.sh --if-built COMMAND...   builds nothing; exits with 77 if a program is missing
@@ -8,8 +8,8 @@ set -eu
 cd "$(dirname "$0")/../.."
 . scripts/lib/common.sh
 
-# LEVEL:COMMIT for every level below the newest.
-LEVELS='1:87732f2'
+# LEVEL:COMMIT for the last release of each level that a later one must take over from.
+LEVELS='1:87732f2 2:42af24fa'
 
 # build COMMIT FOLDER
 build() {

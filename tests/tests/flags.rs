@@ -625,3 +625,26 @@ async fn a_nearly_full_disk_stops_writes_before_it_is_full() {
     client.maintenance().alarm(disarm).await.unwrap();
     put(&client, "a", "3").await.expect("there is room again");
 }
+
+#[tokio::test]
+async fn a_flush_waits_for_room_on_a_disk_that_others_have_filled() {
+    let Some(disk) = keelson_tests::rerun::on_small_disk(400) else { return };
+    let folder = tempfile::TempDir::new_in(disk).unwrap();
+    let cluster =
+        start_synced(Kind::Keelson, &[&format!("--data-dir={}", folder.path().join("data").display())]).await;
+    let client = client(&cluster);
+    for value in ["1", "2"] {
+        put(&client, "a", value).await.expect("there is room");
+    }
+    let mut filler = tempfile::tempfile_in(&folder).unwrap();
+    std::io::copy(&mut std::io::repeat(0), &mut filler).expect_err("the disk fills");
+    // It is answered after a flush.
+    let mut kv = client.kv();
+    let mut compaction = std::pin::pin!(kv.compact(pb::CompactionRequest { revision: 3, physical: true }));
+    let early = tokio::time::timeout(std::time::Duration::from_secs(2), &mut compaction).await;
+    assert!(early.is_err(), "{early:?}");
+    let read = client.kv().range(pb::RangeRequest { key: "a".into(), ..Default::default() }).await;
+    assert_eq!(read.expect("reads go on").into_inner().kvs[0].value, "2");
+    drop(filler);
+    compaction.await.expect("there is room again");
+}

@@ -147,7 +147,7 @@ impl Https {
         let token = match &self.token {
             None => return Ok(None),
             Some(Token::Text(token)) => token.clone(),
-            Some(Token::File(file)) => std::fs::read_to_string(file)
+            Some(Token::File(file)) => keelson_kubeconfig::text::read(file)
                 .map_err(|error| ApiError::new(format!("cannot read {}: {error}", file.display())))?,
         };
         let value = HeaderValue::from_str(&format!("Bearer {}", token.trim()));

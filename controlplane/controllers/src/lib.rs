@@ -63,6 +63,7 @@ use keelson_client::{
 use tokio::sync::Notify;
 
 use controller::Watched;
+pub use nodeipam::NodeMaskSizes;
 pub use podautoscaler::AutoscalerOptions;
 use registry::Registration;
 use signing::ClusterSigner;
@@ -98,6 +99,7 @@ pub struct Controllers {
     clock: Arc<dyn Clock>,
     options: Options,
     autoscaler: AutoscalerOptions,
+    node_masks: NodeMaskSizes,
 }
 
 /// The dependencies of a controller.
@@ -110,6 +112,7 @@ struct Context {
     clock: Arc<dyn Clock>,
     signer: Arc<dyn ClusterSigner>,
     autoscaler: AutoscalerOptions,
+    node_masks: NodeMaskSizes,
     /// Everything that is served.
     resources: Arc<[Resource]>,
     /// See [`Options`].
@@ -130,13 +133,27 @@ impl Controllers {
     ) -> Controllers {
         let leader = LeaderElector::new(client, Arc::clone(&clock), LEASE, options.identity.clone());
         let upstream = UpstreamComponent::new(&informers, &clock, UPSTREAM_LEASE);
-        Controllers { leader, upstream, informers, clock, options, autoscaler: AutoscalerOptions::default() }
+        Controllers {
+            leader,
+            upstream,
+            informers,
+            clock,
+            options,
+            autoscaler: AutoscalerOptions::default(),
+            node_masks: NodeMaskSizes::default(),
+        }
     }
 
     /// Configures the horizontal pod autoscaler.
     #[must_use]
     pub fn with_autoscaler(self, autoscaler: AutoscalerOptions) -> Controllers {
         Controllers { autoscaler, ..self }
+    }
+
+    /// Sets the size of the nodes' pod CIDRs.
+    #[must_use]
+    pub fn with_node_masks(self, node_masks: NodeMaskSizes) -> Controllers {
+        Controllers { node_masks, ..self }
     }
 
     /// Runs the controllers whenever this process is the leader; never returns.
@@ -260,6 +277,7 @@ impl Controllers {
                 clock: Arc::clone(&self.clock),
                 signer: Arc::clone(&self.options.signer),
                 autoscaler: self.autoscaler,
+                node_masks: self.node_masks,
                 resources: Arc::clone(resources),
                 cluster_cidrs: self.options.cluster_cidrs.clone(),
             })

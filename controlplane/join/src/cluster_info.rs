@@ -36,6 +36,9 @@ pub struct ClusterInfo {
     /// The agents' `--cluster-cidr`.
     #[serde(rename = "cluster-cidr")]
     pub cluster_cidr: String,
+    /// The agents' `--cluster-domain`; none for the default.
+    #[serde(rename = "cluster-domain", skip_serializing_if = "Option::is_none")]
+    pub cluster_domain: Option<String>,
 }
 
 impl ClusterInfo {

@@ -102,6 +102,7 @@ fn scene<F: Future<Output = ()>>(scenario: impl FnOnce(Scene) -> F) {
         boot::run(&cluster.server).await.unwrap();
         cluster.create("/api/v1/namespaces", object("v1", "Namespace", "kube-node-lease")).await;
         let info = ClusterInfo {
+            cluster_domain: None,
             ca: Key::generate().unwrap().self_signed(&Subject::default()).unwrap(),
             service_range: "10.96.0.0/12".to_owned(),
             cluster_dns: "10.96.0.10".to_owned(),

@@ -62,6 +62,9 @@ pub struct WorkerRecord {
     pub cluster_dns: String,
     /// The default of `--cluster-cidr`.
     pub cluster_cidr: String,
+    /// The default of `--cluster-domain`, if the cluster has its own.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cluster_domain: Option<String>,
 }
 
 /// The state of a worker's folder.
@@ -230,9 +233,14 @@ impl Worker {
         let request = key.request(&subject(node, Vec::new()))?;
         let issued =
             csr::submit(&found.client, (NODE_CLIENT, &request), self.lifetime, deadline, clock).await?;
-        let ClusterInfo { ca, cluster_dns, cluster_cidr, .. } = found.info.clone();
-        let record =
-            WorkerRecord { node: node.to_owned(), servers: found.servers.clone(), cluster_dns, cluster_cidr };
+        let ClusterInfo { ca, cluster_dns, cluster_cidr, cluster_domain, .. } = found.info.clone();
+        let record = WorkerRecord {
+            node: node.to_owned(),
+            servers: found.servers.clone(),
+            cluster_dns,
+            cluster_cidr,
+            cluster_domain,
+        };
         files::write(&self.ca_file(), &ca)?;
         files::write_json(&self.file(RECORD), &record)?;
         files::write(&self.file(CLIENT), &(issued.certificate + key.pem()))?;
@@ -263,6 +271,11 @@ impl Worker {
         files::write_json(&self.kubeconfig(), &kubeconfig)
     }
 
+    /// The port of the server in the kubeconfig that was written last.
+    pub fn last_port(&self) -> Option<u16> {
+        Connection::read(&self.kubeconfig(), None).ok()?.server.rsplit(':').next()?.parse().ok()
+    }
+
     /// A client as the node, for the kubeconfig's server and those of the token.
     ///
     /// # Errors
@@ -285,17 +298,17 @@ impl Worker {
     }
 
     /// Renews the certificates whenever they are due; never returns. `addresses` are those of the serving certificate, and none
-    /// if the operator supplies that. The token is tried again once the client certificate has expired.
-    pub async fn keep_renewing(
+    /// if the operator supplies that. A token is tried again once the client certificate has expired.
+    pub async fn keep_renewing<'a>(
         &self,
-        (record, token): (&WorkerRecord, &Token),
+        (record, token): (&WorkerRecord, impl Into<Option<&'a Token>> + Copy),
         addresses: Option<&[IpAddr]>,
         clock: &Arc<dyn Clock>,
     ) {
         let mut retry = RETRY_FIRST;
         loop {
             let renewed = async {
-                if matches!(self.standing(clock.now())?, Standing::Expired(..)) {
+                if let (Standing::Expired(..), Some(token)) = (self.standing(clock.now())?, token.into()) {
                     self.join(token, &record.node, RENEWAL_TIME, clock).await?;
                 }
                 let client = self.client(record, Arc::clone(clock))?;

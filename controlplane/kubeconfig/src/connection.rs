@@ -54,16 +54,28 @@ impl Connection {
     pub fn read(file: &Path, context: Option<&str>) -> Result<Connection, Error> {
         // `Document::read` would treat a missing file as empty.
         std::fs::metadata(file).map_err(|error| Error::Io { doing: "read", path: file.to_owned(), error })?;
-        let document = Document::read(file)?;
-        let wrong = |why: String| Error::Malformed { path: file.to_owned(), why };
-        let name =
-            context.or(document.current()).ok_or_else(|| wrong("it has no current context".to_owned()))?;
+        Ok(Connection::merged(&[Document::read(file)?], context)?.0)
+    }
+
+    /// Reads a context and its namespace from at least one file. Each item is that of the first file which has its name.
+    pub(crate) fn merged(
+        documents: &[Document],
+        context: Option<&str>,
+    ) -> Result<(Connection, Option<String>), Error> {
+        let path = std::env::join_paths(documents.iter().map(Document::path));
+        let path = path.map_or_else(|_| documents[0].path().to_owned(), PathBuf::from);
+        let wrong = |why: String| Error::Malformed { path: path.clone(), why };
+        let name = context.or_else(|| documents.iter().find_map(Document::current));
+        let name = name.ok_or_else(|| wrong("it has no current context".to_owned()))?;
         let find = |list: &str, name: &str| {
-            document.find(list, name).ok_or_else(|| wrong(format!("there is no {name:?} among its {list}")))
+            let found =
+                documents.iter().find_map(|file| Some((file.find(list, name)?, file.path().parent()?)));
+            found.ok_or_else(|| wrong(format!("there is no {name:?} among its {list}")))
         };
-        let context = find("contexts", name)?;
+        let (context, _) = find("contexts", name)?;
         let of = |field: &str| context[field].as_str().unwrap_or_default();
-        let (cluster, user) = (find("clusters", of("cluster"))?, find("users", of("user"))?);
+        let ((cluster, cluster_folder), (user, folder)) =
+            (find("clusters", of("cluster"))?, find("users", of("user"))?);
         let refused = [
             (cluster, "insecure-skip-tls-verify"),
             (cluster, "proxy-url"),
@@ -77,19 +89,19 @@ impl Connection {
                 "{field} is not supported: use a certificate-authority, and a client certificate or a token"
             )));
         }
-        let folder = file.parent().unwrap_or(Path::new(""));
-        let content = |object: &Value, field: &str| content(object, field, folder).map_err(wrong);
+        let of_user = |field: &str| content(user, field, folder).map_err(wrong);
         let text = |object: &Value, field: &str| {
             object[field].as_str().filter(|text| !text.is_empty()).map(str::to_owned)
         };
         let file = |user: &Value| text(user, "tokenFile").map(|file| Token::File(folder.join(file)));
-        Ok(Connection {
+        let connection = Connection {
             server: text(cluster, "server").ok_or_else(|| wrong("its cluster has no server".to_owned()))?,
-            ca: content(cluster, "certificate-authority")?.unwrap_or_default(),
+            ca: content(cluster, "certificate-authority", cluster_folder).map_err(wrong)?.unwrap_or_default(),
             server_name: text(cluster, "tls-server-name"),
-            certificate: content(user, "client-certificate")?.zip(content(user, "client-key")?),
+            certificate: of_user("client-certificate")?.zip(of_user("client-key")?),
             token: file(user).or_else(|| text(user, "token").map(Token::Text)),
-        })
+        };
+        Ok((connection, text(context, "namespace")))
     }
 }
 
@@ -135,5 +147,27 @@ mod tests {
         );
         let missing = Connection::read(&folder.path().join("none"), None).unwrap_err().to_string();
         assert!(missing.starts_with("cannot read ") && missing.contains("No such file"), "{missing}");
+    }
+
+    #[test]
+    fn each_item_of_several_files_is_the_first_of_its_name_with_its_own_folder() {
+        let [a, b] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let write = |folder: &Path, name: &str, text: &str| std::fs::write(folder.join(name), text).unwrap();
+        write(a.path(), "config", "{current-context: x, users: [{name: u, user: {token: first}}]}");
+        write(b.path(), "ca", "of b");
+        write(
+            b.path(),
+            "config",
+            "{current-context: other, users: [{name: u, user: {token: second}}], \
+              contexts: [{name: x, context: {cluster: c, user: u, namespace: shop}}], \
+              clusters: [{name: c, cluster: {server: 'https://b.test', certificate-authority: ca}}]}",
+        );
+        let files = [a.path().join("missing"), a.path().join("config"), b.path().join("config")];
+        let environment =
+            crate::Environment { kubeconfig: std::env::join_paths(files).ok(), home: None, sudo_user: None };
+        let (connection, namespace) =
+            crate::LoadingRules::new(environment).unwrap().connection(None).unwrap();
+        assert_eq!((&*connection.ca, namespace.as_deref()), (&b"of b"[..], Some("shop")));
+        assert!(connection.token == Some(Token::Text("first".to_owned())));
     }
 }

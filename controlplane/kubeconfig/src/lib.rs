@@ -15,6 +15,7 @@ mod connection;
 mod document;
 mod file;
 mod loading_rules;
+pub mod text;
 
 use std::io;
 use std::path::PathBuf;

@@ -74,6 +74,23 @@ impl LoadingRules {
         Ok(LoadingRules { files, owner })
     }
 
+    /// The rules of `--kubeconfig`.
+    pub fn of_file(file: PathBuf) -> LoadingRules {
+        LoadingRules { files: vec![file], owner: None }
+    }
+
+    /// Reads a context of the merged files, with its namespace; the current one if none is named.
+    ///
+    /// # Errors
+    /// As [`crate::Connection::read`].
+    pub fn connection(&self, context: Option<&str>) -> Result<(crate::Connection, Option<String>), Error> {
+        let path = self.default_file().to_owned();
+        std::fs::metadata(&path).map_err(|error| Error::Io { doing: "read", path, error })?;
+        let documents: Vec<Document> =
+            self.files.iter().map(|file| Document::read(file)).collect::<Result<_, _>>()?;
+        crate::Connection::merged(&documents, context)
+    }
+
     /// The file that new items are written to.
     pub fn default_file(&self) -> &Path {
         let existing = self.files.iter().find(|path| path.exists());

@@ -106,9 +106,9 @@ impl Dataplane {
         })
     }
 
-    /// The netlink port that nftables names as the cause of our own changes.
-    pub(crate) fn port(&self) -> u32 {
-        self.nftables.socket().port()
+    /// The netlink ports that notifications name as the cause of our own changes: to nftables, and to routes.
+    pub(crate) fn ports(&self) -> [u32; 2] {
+        [self.nftables.socket().port(), self.routing.port()]
     }
 
     /// Takes a change of a Service, an EndpointSlice or the own Node.
@@ -214,7 +214,7 @@ impl Dataplane {
 
         let is_new = self.proxy.as_ref().is_none_or(|proxy| *proxy.host() != host);
         if is_new {
-            self.proxy = Some(Proxy::new(host.clone()));
+            self.proxy = Some(Proxy::new(host));
             self.objects.touch(|_| true);
         } else if self.depth == Depth::Everything {
             // A process of the node may have opened or closed one of their ports.
@@ -228,7 +228,7 @@ impl Dataplane {
             self.changes.set_conntrack_timeouts()?;
         }
         self.sync_nodes(&node, own)?;
-        let has_pods = self.sync_pods(&host)?;
+        let has_pods = self.sync_pods()?;
 
         let paths = &self.options.paths;
         if has_pod_network && !self.settings.pod_cidrs.is_empty() {
@@ -331,7 +331,7 @@ impl Dataplane {
             node_ips,
             pod_ranges: IpNet::aggregate(&[&self.settings.pod_cidrs[..], cluster_cidrs].concat()),
             own_pod_ranges: if own.pod_cidrs.is_empty() { cluster_cidrs } else { &own.pod_cidrs }.clone(),
-            service_ranges: self.service_ranges.clone(),
+            is_user_namespace: host::is_user_namespace(),
             dns,
         };
 
@@ -348,9 +348,17 @@ impl Dataplane {
                 "the built-in service proxy is off, since a kube-proxy runs on this machine".to_owned(),
             );
         }
-        let firewalls = firewall::obstacles(&chains, &self.settings.pod_cidrs);
+        let firewalls = firewall::obstacles(&self.nftables, &chains, &self.settings.pod_cidrs);
         let mut obstacles: Vec<_> =
             firewalls.into_iter().map(|message| ("FirewallPolicy", message)).collect();
+        let services = if has_proxy { &self.service_ranges[..] } else { &[] };
+        let pods = if has_pod_network { &host.pod_ranges[..] } else { &[] };
+        let overlaps = host::overlaps_in(&self.routing, services, pods)?;
+        obstacles.extend(
+            overlaps
+                .iter()
+                .map(|overlap| ("RangeOverlap", format!("{}; {}", overlap.problem, overlap.remedy))),
+        );
         obstacles.extend(host::conntrack_pressure(sysctl::read).map(|message| ("ConntrackFull", message)));
         aside
             .iter()
@@ -416,7 +424,7 @@ impl Dataplane {
             }
         }
         self.changed_udp.clear();
-        Ok(())
+        self.sync_service_routes()
     }
 
     /// Writes the routes to other nodes, and gives new pods the MTU that this machine's links allow on them.
@@ -435,7 +443,7 @@ impl Dataplane {
     }
 
     /// Writes the pod network's rules and the routes within this node; true if any sandbox is attached.
-    fn sync_pods(&self, host: &Host) -> Result<bool, Error> {
+    fn sync_pods(&self) -> Result<bool, Error> {
         let pods = Pods { settings: &self.settings, routing: &self.routing, nftables: &self.nftables };
         // The lock keeps the plug-in from adding a route between the listing and the deletions.
         let allocations = pods.allocations()?;
@@ -455,10 +463,12 @@ impl Dataplane {
 
         let mut wanted: BTreeSet<Route> =
             allocations.addresses().map(|(address, link)| pods.route(address, link)).collect();
-        wanted.extend(self.service_routes(host));
+        wanted.extend(
+            self.proxy.iter().flat_map(Proxy::cluster_ips).filter_map(|address| self.service_route(address)),
+        );
+        let destinations: BTreeSet<IpNet> = wanted.iter().map(|route| route.destination).collect();
         for route in local {
-            let is_replaced = wanted.iter().any(|other| other.destination == route.destination);
-            if !wanted.remove(&route) && !is_replaced {
+            if !wanted.remove(&route) && !destinations.contains(&route.destination) {
                 self.routing
                     .delete_route(&route)
                     .context(format!("delete the route to {}", route.destination))?;
@@ -474,20 +484,27 @@ impl Dataplane {
         Ok(allocations.iter().next().is_some())
     }
 
-    /// A packet needs a route before it is translated, and the machine may have no default route.
-    fn service_routes(&self, host: &Host) -> Vec<Route> {
-        let route = |destination: IpNet| {
-            let family = Family::of(destination.addr());
-            let source = family.first(&host.node_ips);
-            // The kernel takes an IPv6 route to `lo` for an unreachable one.
-            let link = family.choose(Some(LOOPBACK), source.map(|source| self.addresses[&source]))?;
-            host.families.contains(&family).then_some(Route {
-                source,
-                metric: ROUTE_METRIC,
-                ..Route::new(destination, link)
-            })
-        };
-        host.service_ranges.iter().copied().filter_map(route).collect()
+    /// A packet needs a route before it is translated, and the machine may have no default route. The rest of the Service range may
+    /// hold other people's hosts.
+    fn service_route(&self, cluster_ip: IpAddr) -> Option<Route> {
+        let family = Family::of(cluster_ip);
+        let source = family.first(&self.settings.node_ips);
+        // The kernel takes an IPv6 route to `lo` for an unreachable one.
+        let link = family.choose(Some(LOOPBACK), source.map(|source| self.addresses[&source]))?;
+        Some(Route { source, metric: ROUTE_METRIC, ..Route::new(cluster_ip.into(), link) })
+    }
+
+    /// Writes the routes of the ClusterIPs that have come or gone. A deeper sync compares all routes instead.
+    fn sync_service_routes(&mut self) -> Result<(), Error> {
+        let changed =
+            self.proxy.as_mut().map(Proxy::take_changed_ips).filter(|_| self.depth == Depth::Services);
+        for (address, is_served) in changed.into_iter().flatten() {
+            let Some(route) = self.service_route(address) else { continue };
+            let written =
+                if is_served { self.routing.add_route(&route) } else { self.routing.delete_route(&route) };
+            written.context(format!("change the route to {address}"))?;
+        }
+        Ok(())
     }
 }
 

@@ -2,6 +2,7 @@
 //!
 //! # Invariants
 //! - Questions to port 53 are not tracked, so they neither race in conntrack nor fill its table.
+//! - No socket has port 53, which a resolver of the machine may want on all addresses at any time. Rules rewrite the port.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
@@ -14,7 +15,7 @@ use crate::nftables::{Item, Point, Rule, priority};
 
 pub(crate) const PORT: u16 = 53;
 /// Tried in order, so that a restarted agent gets the port that the rules name.
-const FALLBACK_PORTS: std::ops::Range<u16> = 10_053..10_063;
+const PORTS: std::ops::Range<u16> = 10_053..10_063;
 
 /// The bound, non-blocking sockets of the cluster DNS.
 #[derive(Debug)]
@@ -27,19 +28,15 @@ pub struct DnsSockets {
     pub address: SocketAddr,
 }
 
-/// Binds port 53 of an address that the machine need not have yet. Beside a resolver on the wildcard address it binds a high port,
-/// to which [`Network`](crate::Network) then redirects the questions.
+/// Binds a high port of an address that the machine need not have yet. [`Network`](crate::Network) leads port 53 there.
 ///
 /// # Errors
-/// All ports are in use, or the process may not bind port 53.
+/// All ports are in use.
 pub fn bind_dns(address: IpAddr) -> io::Result<DnsSockets> {
-    let mut result = bind(SocketAddr::new(address, PORT));
-    for port in FALLBACK_PORTS {
-        if result.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse) {
-            result = bind(SocketAddr::new(address, port));
-        }
-    }
-    result
+    let mut attempts = PORTS.map(|port| bind(SocketAddr::new(address, port)));
+    let found =
+        attempts.find(|bound| !bound.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse));
+    found.unwrap_or_else(|| Err(io::ErrorKind::AddrInUse.into()))
 }
 
 /// Binds the port of the node's own address to which the service proxies of other nodes send questions for the Service `kube-dns`.
@@ -47,7 +44,7 @@ pub fn bind_dns(address: IpAddr) -> io::Result<DnsSockets> {
 /// # Errors
 /// The port is in use.
 pub fn bind_dns_endpoint(node_ip: IpAddr) -> io::Result<DnsSockets> {
-    bind(SocketAddr::new(node_ip, FALLBACK_PORTS.start))
+    bind(SocketAddr::new(node_ip, PORTS.start))
 }
 
 fn bind(address: SocketAddr) -> io::Result<DnsSockets> {
@@ -64,21 +61,25 @@ fn bind(address: SocketAddr) -> io::Result<DnsSockets> {
     Ok(DnsSockets { udp: udp.into(), tcp: tcp.into(), address })
 }
 
-/// The chains that take questions to a local server.
-pub(crate) fn chains(server: SocketAddr) -> [Item; 2] {
-    let rules = |side, finish: &dyn Fn(Rule) -> Rule| {
-        let to_server = Rule::new(Family::of(server.ip())).within(side, server.ip().into());
+/// The chains that take questions to a local server. A kernel may deny a user namespace the rewriting of packets, but not NAT.
+pub(crate) fn chains(server: SocketAddr, is_user_namespace: bool) -> [Item; 2] {
+    let rules = |side, port, finish: &dyn Fn(Rule, Protocol) -> Rule| {
+        let of_server = Rule::new(Family::of(server.ip())).within(side, server.ip().into());
         [Protocol::Udp, Protocol::Tcp]
-            .map(|protocol| finish(to_server.clone().protocol(protocol).port(side, PORT)))
+            .map(|protocol| finish(of_server.clone().protocol(protocol).port(side, port), protocol))
     };
-    if server.port() == PORT {
-        let (questions, answers) = (rules(Destination, &Rule::notrack), rules(Source, &Rule::notrack));
+    if !is_user_namespace {
+        let rewrite =
+            |side, from, to| rules(side, from, &|rule, protocol| rule.notrack().set_port(side, protocol, to));
+        let (questions, answers) =
+            (rewrite(Destination, PORT, server.port()), rewrite(Source, server.port(), PORT));
         [
             Item::filter("dns-prerouting", Point::Prerouting, priority::RAW, questions.to_vec()),
             Item::filter("dns-output", Point::Output, priority::RAW, [questions, answers].concat()),
         ]
     } else {
-        let (redirect, first) = (rules(Destination, &|rule| rule.dnat(server)), priority::DSTNAT - 5);
+        let (redirect, first) =
+            (rules(Destination, PORT, &|rule, _| rule.dnat(server)), priority::DSTNAT - 5);
         [
             Item::nat("dns-nat-prerouting", Point::Prerouting, first, redirect.to_vec()),
             Item::nat("dns-nat-output", Point::Output, first, redirect.to_vec()),

@@ -25,8 +25,8 @@ pub(crate) fn read<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, Error>
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         other => other.context(format!("read {}", path.display()))?,
     };
-    let warn = |error: &_| tracing::warn!(path = %path.display(), %error, "ignoring a malformed file");
-    Ok(serde_json::from_slice(&bytes).inspect_err(warn).ok())
+    let note = |error: &_| tracing::info!(path = %path.display(), %error, "ignoring a malformed file");
+    Ok(serde_json::from_slice(&bytes).inspect_err(note).ok())
 }
 
 /// Removes a file, and what an interrupted [`replace`] left of it.

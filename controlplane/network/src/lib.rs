@@ -35,6 +35,7 @@ mod lab;
 pub use cluster::Cluster;
 pub use dns::{DnsSockets, bind_dns, bind_dns_endpoint};
 pub use error::Error;
+pub use host::{Overlap, overlaps};
 pub use ipnet::IpNet;
 pub use network::Network;
 pub use options::{Options, Paths, Switch};

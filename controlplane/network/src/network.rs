@@ -4,7 +4,7 @@
 //! - Nothing is written before Services, EndpointSlices and the Node are all listed: half of the data would cut off traffic.
 //! - The list of all Nodes is not waited for longer than a request: a node alone works without the right to it.
 //! - Changes that arrive during a sync go into the next one together.
-//! - When idle it wakes once a minute. The kernel notifies it of foreign changes to rules, addresses and the CNI configuration.
+//! - When idle it wakes once a minute. The kernel notifies it of foreign changes to rules, routes, addresses and the CNI configuration.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ use crate::pods::conflist;
 use crate::proxy::cluster_ips;
 use crate::proxy::health::{HealthCheck, HealthServer};
 
-/// For changes without a notification: kernel settings, routes, legacy iptables, the end of a kube-proxy.
+/// For changes without a notification: kernel settings, legacy iptables, the end of a kube-proxy.
 const MACHINE_PERIOD: Duration = Duration::from_secs(60);
 /// Every element is verified once an hour, as by kube-proxy.
 const PERIODS_PER_VERIFICATION: u64 = 60;
@@ -295,7 +295,7 @@ impl Network {
         let mut last_error = String::new();
         loop {
             let opened = Dataplane::open(self.options.clone()).and_then(|dataplane| {
-                Monitor::open(&self.options, dataplane.port()).map(|monitor| (dataplane, monitor))
+                Monitor::open(&self.options, dataplane.ports()).map(|monitor| (dataplane, monitor))
             });
             match opened {
                 Ok(opened) => return opened,
@@ -330,7 +330,7 @@ impl Network {
         });
     }
 
-    /// None if they are unknown, as before Kubernetes 1.33. Services then work only on a machine with a default route.
+    /// None if they are unknown, as before Kubernetes 1.33.
     async fn list_service_ranges(&self) -> Option<Vec<IpNet>> {
         if self.options.service_proxy == Switch::Off {
             return None;

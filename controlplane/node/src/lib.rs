@@ -19,7 +19,7 @@ pub mod runtime;
 mod settings;
 mod simulated_nodes;
 
-pub use kubelet::Kubelet;
+pub use kubelet::{Kubelet, Meter};
 pub use simulated_nodes::{NODES_MAX, Options, SimulatedNodes, is_simulated};
 
 pub use crate::core::description::NodeDescription;

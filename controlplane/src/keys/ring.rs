@@ -14,6 +14,8 @@ use bytes::Bytes;
 use keelson_apiserver::server::Ambient;
 use keelson_apiserver::store::StoreError;
 use keelson_apiserver::store::encryption::Rules;
+use keelson_schema::yaml;
+use serde_json::Value;
 
 use super::{RING_KEY, world};
 
@@ -66,19 +68,18 @@ impl KeyRing {
         KeyRing(vec![Key { name: name.to_owned(), secret: secret.to_owned() }])
     }
 
-    /// Parses the file form, in which each key has two lines.
+    /// Parses the file form. Comments and layout are free; other settings are refused, since they would not be followed.
     pub(super) fn of_file(text: &[u8]) -> Option<KeyRing> {
-        let text = std::str::from_utf8(text).ok()?;
-        let words = |field: &str| -> Vec<String> {
-            let fields =
-                text.lines().filter_map(|line| line.trim().trim_start_matches("- ").strip_prefix(field));
-            fields.map(|value| value.trim().to_owned()).collect()
+        let tree = |text: &[u8]| serde_json::from_slice::<Value>(&yaml::file_to_json(text).ok()?.json).ok();
+        let file = tree(text)?;
+        let key = |key: &Value| {
+            Some(Key { name: key["name"].as_str()?.to_owned(), secret: key["secret"].as_str()?.to_owned() })
         };
-        let (names, secrets) = (words("name:"), words("secret:"));
-        let keys: Vec<Key> =
-            names.into_iter().zip(secrets).map(|(name, secret)| Key { name, secret }).collect();
-        let ring = KeyRing(keys);
-        (!ring.is_empty() && ring.as_file().lines().eq(text.lines())).then_some(ring)
+        let keys = file["resources"][0]["providers"][0]["secretbox"]["keys"].as_array()?;
+        let ring = KeyRing(keys.iter().map(key).collect::<Option<_>>()?);
+        let own = ring.as_file();
+        (tree(own.as_bytes())? == file && Rules::of(own.as_bytes(), "/registry", &world()).is_ok())
+            .then_some(ring)
     }
 
     pub(super) fn as_file(&self) -> String {
@@ -117,5 +118,26 @@ impl KeyRing {
 impl fmt::Debug for KeyRing {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.debug_list().entries(self.0.iter().map(|key| &key.name)).finish()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_edited_file_is_read_unless_its_meaning_has_changed() {
+        let ring = KeyRing::default().with_new_key(&*world());
+        let read = |from: &str, to: &str| KeyRing::of_file(ring.as_file().replace(from, to).as_bytes());
+        for (from, to) in
+            [("# The keys", "\u{feff}# name: mine\n\n#"), ("\n", " \r\n"), ("[secrets]", "['secrets']")]
+        {
+            assert_eq!(read(from, to).as_ref(), Some(&ring), "{to:?}");
+        }
+        for (from, to) in
+            [("[secrets]", "[secrets, configmaps]"), ("secretbox", "aescbc"), ("secret: ", "secret: x")]
+        {
+            assert_eq!(read(from, to), None, "{to:?}");
+        }
     }
 }

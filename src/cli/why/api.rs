@@ -4,7 +4,7 @@
 //! - Lists come in pages, and are kept as views.
 //! - Every request has a time limit.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use keelson_client::views::{
 };
 use keelson_client::{ApiError, Client, Https, IgnoreNotFound, User};
 use keelson_join::Error;
-use keelson_kubeconfig::{Connection, LoadingRules};
+use keelson_kubeconfig::LoadingRules;
 use keelson_scheduler::config::LeaderElectionSettings;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
@@ -75,14 +75,17 @@ struct PageMetadata {
 impl Api {
     /// The server of a kubeconfig: the given one, else kubectl's, else that of a server on this machine.
     pub(super) fn connect(given: Option<&Path>, context: Option<&str>) -> Result<Api, Error> {
-        let path = given.map(Path::to_owned).or_else(usual_kubeconfig).ok_or_else(|| {
-            Error::new(
-                "there is no kubeconfig at $KUBECONFIG or ~/.kube/config, and no server's data folder",
-                "give one with --kubeconfig, or start a cluster with keelson up",
-            )
-        })?;
+        let rules = given
+            .map(|file| LoadingRules::of_file(file.to_owned()))
+            .or_else(usual_kubeconfig)
+            .ok_or_else(|| {
+                Error::new(
+                    "there is no kubeconfig at $KUBECONFIG or ~/.kube/config, and no server's data folder",
+                    "give one with --kubeconfig, or start a cluster with keelson up",
+                )
+            })?;
         let remedy = "correct it, or give another --kubeconfig or --context";
-        let connection = Connection::read(&path, context).map_err(|error| match error {
+        let (connection, namespace) = rules.connection(context).map_err(|error| match error {
             keelson_kubeconfig::Error::Malformed { path, why } => {
                 Error::new(format!("cannot use the kubeconfig {}: {why}", path.display()), remedy)
             }
@@ -90,7 +93,7 @@ impl Api {
         })?;
         let server = connection.server.clone();
         let https = Https::new(connection).map_err(|error| Error::new(error.message, remedy))?;
-        let namespace = namespace_of(&path, context).unwrap_or_else(|| "default".to_owned());
+        let namespace = namespace.unwrap_or_else(|| "default".to_owned());
         Ok(Api { client: Client::new(Arc::new(https), User::new("", []), "keelson"), server, namespace })
     }
 
@@ -231,16 +234,7 @@ fn exactly(revision: u64) -> String {
     format!("&resourceVersion={revision}&resourceVersionMatch=Exact")
 }
 
-fn usual_kubeconfig() -> Option<PathBuf> {
-    let kubectls = LoadingRules::new(users_environment()).ok().map(|rules| rules.default_file().to_owned());
-    kubectls.filter(|path| path.exists()).or_else(|| Folder::usual()?.kubeconfig().ok())
-}
-
-/// The namespace of a kubeconfig's context, if it has one.
-fn namespace_of(path: &Path, context: Option<&str>) -> Option<String> {
-    let converted = keelson_schema::yaml::file_to_json(&std::fs::read(path).ok()?).ok()?;
-    let file: Value = serde_json::from_slice(&converted.json).ok()?;
-    let name = context.or(file["current-context"].as_str())?;
-    let context = file["contexts"].as_array()?.iter().find(|one| one["name"] == name)?;
-    context["context"]["namespace"].as_str().filter(|name| !name.is_empty()).map(str::to_owned)
+fn usual_kubeconfig() -> Option<LoadingRules> {
+    let kubectls = LoadingRules::new(users_environment()).ok().filter(|rules| rules.default_file().exists());
+    kubectls.or_else(|| Folder::usual()?.kubeconfig().ok().map(LoadingRules::of_file))
 }

@@ -85,7 +85,7 @@ impl Imagined {
     }
 
     fn add(&mut self, file: &str, bytes: &[u8]) -> Result<(), Error> {
-        let text = decoded(bytes).ok_or_else(|| {
+        let text = keelson_kubeconfig::text::decode(bytes).ok_or_else(|| {
             Error::new(format!("{file} is not a text"), "save it as UTF-8, in YAML or JSON")
         })?;
         let objects =
@@ -358,19 +358,6 @@ impl Kind {
         let mut faults = faults(object)?;
         faults.retain(|fault| !known.contains(fault));
         if faults.is_empty() { Ok(()) } else { Err(faults.join(", ")) }
-    }
-}
-
-/// The text of a file in UTF-8, or in UTF-16 with a byte order mark, as PowerShell writes it.
-fn decoded(bytes: &[u8]) -> Option<String> {
-    let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
-        let (pairs, []) = rest.as_chunks() else { return None };
-        String::from_utf16(&pairs.iter().copied().map(unit).collect::<Vec<_>>()).ok()
-    };
-    match bytes {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        _ => String::from_utf8(bytes.to_vec()).ok(),
     }
 }
 

@@ -17,6 +17,7 @@ mod compatible;
 mod join;
 mod member;
 mod monitoring;
+mod network;
 mod protection;
 pub mod retired;
 mod security;
@@ -51,7 +52,7 @@ pub struct Table(&'static [&'static [Group]]);
 pub const STORE: Table = Table(&[GROUPS]);
 /// Of `keelson server`.
 pub const SERVER: Table = Table(&[
-    &[join::GROUP, join::NODE, apiserver::GROUP, admission::GROUP],
+    &[join::GROUP, join::NODE, network::GROUP, apiserver::GROUP, admission::GROUP],
     ACCESS,
     &[
         protection::GROUP,
@@ -68,7 +69,7 @@ pub const SERVER: Table = Table(&[
 ]);
 /// Of `keelson up`; it has every setting there is.
 pub const UP: Table = Table(&[
-    &[apiserver::UP, apiserver::GROUP, join::GROUP, admission::GROUP],
+    &[apiserver::UP, apiserver::GROUP, network::GROUP, join::GROUP, admission::GROUP],
     ACCESS,
     &[
         protection::GROUP,
@@ -180,9 +181,14 @@ mod tests {
 
     #[test]
     fn settings_of_the_api_server_have_its_names() {
-        let ours =
-            [apiserver::CONTROLLERS.settings, AUTOSCALER.settings, join::GROUP.settings, join::NODE.settings]
-                .concat();
+        let ours = [
+            apiserver::CONTROLLERS.settings,
+            AUTOSCALER.settings,
+            join::GROUP.settings,
+            join::NODE.settings,
+            network::GROUP.settings,
+        ]
+        .concat();
         let is_ours = |setting: &&Setting| ours.iter().any(|own| own.name == setting.name);
         let own = SERVER.all().filter(|setting| find(setting.name).is_none() && !is_ours(setting));
         let upstream: BTreeSet<&str> = include_str!("kube-apiserver-1.37-flags.txt").lines().collect();

@@ -28,11 +28,22 @@ use crate::Context;
 use cidr_set::{Cidr, CidrSet};
 
 const WORKERS: usize = 30;
-/// Prefix length of a node's IPv4 addresses; the default of `--node-cidr-mask-size-ipv4`.
-const NODE_MASK_SIZE_V4: u8 = 24;
-/// The same for IPv6.
-const NODE_MASK_SIZE_V6: u8 = 64;
 const SERVICES: &str = "/apis/networking.k8s.io/v1/servicecidrs";
+
+/// The prefix lengths of a node's pod CIDRs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct NodeMaskSizes {
+    /// `--node-cidr-mask-size-ipv4`.
+    pub ipv4: u8,
+    /// `--node-cidr-mask-size-ipv6`.
+    pub ipv6: u8,
+}
+
+impl Default for NodeMaskSizes {
+    fn default() -> NodeMaskSizes {
+        NodeMaskSizes { ipv4: 24, ipv6: 64 }
+    }
+}
 
 pub(crate) struct NodeIpam {
     client: Client,
@@ -77,10 +88,10 @@ impl Allocator {
     ///
     /// # Errors
     /// A CIDR is malformed, or too small or large to be divided.
-    fn new(ranges: &[String]) -> Result<Allocator, String> {
+    fn new(ranges: &[String], masks: NodeMaskSizes) -> Result<Allocator, String> {
         let set = |text: &String| {
             let range = Cidr::parse(text).ok_or_else(|| format!("{text} is not a valid CIDR"))?;
-            let part = if text.contains(':') { NODE_MASK_SIZE_V6 } else { NODE_MASK_SIZE_V4 };
+            let part = if text.contains(':') { masks.ipv6 } else { masks.ipv4 };
             CidrSet::new(range, part).map_err(|error| format!("{text}: {error}"))
         };
         Ok(Allocator { sets: ranges.iter().map(set).collect::<Result<_, _>>()?, nodes: HashMap::new() })
@@ -132,7 +143,7 @@ impl Allocator {
 
 impl NodeIpam {
     pub(crate) fn new(context: &Context) -> NodeIpam {
-        let allocator = Allocator::new(&context.cluster_cidrs).unwrap_or_else(|error| {
+        let allocator = Allocator::new(&context.cluster_cidrs, context.node_masks).unwrap_or_else(|error| {
             tracing::error!(%error, "invalid cluster CIDR; nodes get no pod CIDRs");
             Allocator::default()
         });
@@ -288,7 +299,7 @@ mod tests {
     #[test]
     fn a_node_has_the_same_ranges_until_it_is_gone() {
         let ranges = ["10.244.0.0/23".to_owned(), "fd00::/63".to_owned()];
-        let mut allocator = Allocator::new(&ranges).unwrap();
+        let mut allocator = Allocator::new(&ranges, NodeMaskSizes::default()).unwrap();
         let first = allocator.allocate(&"a".into()).unwrap();
         assert_eq!(first, ["10.244.0.0/24", "fd00::/64"]);
         assert_eq!(allocator.allocate(&"a".into()), Some(first));
@@ -301,8 +312,8 @@ mod tests {
         allocator.release(&"b".into());
         assert_eq!(allocator.sets[0].allocate().unwrap().to_string(), "10.244.1.0/24");
         assert!(
-            Allocator::new(&["10.0.0.0".to_owned()]).is_err()
-                && Allocator::new(&["10.0.0.0/25".to_owned()]).is_err()
+            Allocator::new(&["10.0.0.0".to_owned()], NodeMaskSizes::default()).is_err()
+                && Allocator::new(&["10.0.0.0/25".to_owned()], NodeMaskSizes::default()).is_err()
         );
     }
 }

@@ -51,7 +51,7 @@ impl Cache {
     }
 
     /// Stores the outcome of a question, whose response had `size` bytes, and returns the answer for clients. A failure is
-    /// replaced by a stale answer if there is one.
+    /// replaced by a stale answer if there is one, and is never stored.
     pub(crate) fn put(&mut self, key: Key, answer: Answer, size: usize, now: Duration) -> Answer {
         let is_failure = !matches!(answer.code, ResponseCode::NoError | ResponseCode::NXDomain);
         let fresh_until = now + Duration::from_secs(if is_failure { TTL_MIN } else { ttl(&answer) }.into());
@@ -59,11 +59,8 @@ impl Cache {
             Some(stale) => {
                 Entry { answer: stale.answer.clone(), fresh_until, usable_until: stale.usable_until }
             }
-            None => Entry {
-                answer,
-                fresh_until,
-                usable_until: if is_failure { now } else { fresh_until + STALE_MAX },
-            },
+            None if is_failure => return answer,
+            None => Entry { answer, fresh_until, usable_until: fresh_until + STALE_MAX },
         };
         let answer = with_ttl(&entry, now);
         let records = answer.records.len() + answer.authorities.len() + answer.additionals.len();
@@ -74,6 +71,11 @@ impl Cache {
             self.newer_bytes = 0;
         }
         answer
+    }
+
+    /// Whether a failure would be replaced.
+    pub(crate) fn has_stale(&self, key: &Key, now: Duration) -> bool {
+        self.entry(key).is_some_and(|entry| now < entry.usable_until)
     }
 
     fn entry(&self, key: &Key) -> Option<&Entry> {

@@ -56,6 +56,16 @@ impl Server {
         Arc::new(Server { responder, subscriptions })
     }
 
+    /// Gives the server's cluster address the name `kube-dns.kube-system`, while no Service has that name.
+    pub fn set_address(&self, address: IpAddr) {
+        self.responder.zone.write().set_address(address);
+    }
+
+    /// Replaces [`Options::upstreams`].
+    pub fn set_upstreams(&self, upstreams: Vec<SocketAddr>) {
+        self.responder.forwarder.set_upstreams(upstreams);
+    }
+
     /// Answers on both sockets; never returns.
     pub async fn serve(self: Arc<Self>, udp: UdpSocket, tcp: TcpListener) {
         let synced = async {

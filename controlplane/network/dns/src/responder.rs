@@ -25,7 +25,7 @@ const ALIASES_MAX: usize = 11;
 pub(crate) struct Responder {
     pub(crate) zone: RwLock<Zone>,
     pub(crate) clock: Arc<dyn Clock>,
-    forwarder: Forwarder,
+    pub(crate) forwarder: Forwarder,
     /// The rotation of addresses, for clients that always take the first.
     turn: AtomicUsize,
 }

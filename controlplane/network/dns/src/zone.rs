@@ -13,6 +13,7 @@ use hickory_proto::op::{Query, ResponseCode};
 use hickory_proto::rr::rdata::{CNAME, NS, PTR, SOA, SRV, TXT};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 use keelson_client::views::{NamespacedName, Service};
+use serde_json::json;
 
 use crate::index::{Index, cluster_ips};
 
@@ -46,6 +47,8 @@ pub(crate) struct Zone {
     /// The labels of the zone's name, in lower case.
     domain: Vec<String>,
     serial: u32,
+    /// The Service `kube-dns` of a cluster that has none.
+    stand_in: Option<Service>,
 }
 
 /// An address that a name stands for.
@@ -83,7 +86,17 @@ impl<'a> Prefix<'a> {
 impl Zone {
     pub(crate) fn new(domain: &str, serial: u32) -> Zone {
         let domain = domain.split('.').filter(|label| !label.is_empty()).map(str::to_ascii_lowercase);
-        Zone { index: Index::default(), is_synced: false, domain: domain.collect(), serial }
+        Zone { index: Index::default(), is_synced: false, domain: domain.collect(), serial, stand_in: None }
+    }
+
+    pub(crate) fn set_address(&mut self, address: IpAddr) {
+        let ports = [("dns", "UDP"), ("dns-tcp", "TCP")]
+            .map(|(name, protocol)| json!({ "name": name, "protocol": protocol, "port": 53 }));
+        let service = json!({
+            "metadata": { "namespace": "kube-system", "name": "kube-dns" },
+            "spec": { "clusterIPs": [address], "ports": ports },
+        });
+        self.stand_in = Some(serde_json::from_value(service).expect("it is a Service"));
     }
 
     /// The answer to a question; none if it is for an upstream server.
@@ -145,6 +158,9 @@ impl Zone {
                 let host = Host { address: address.ok()?, label: None, ports: vec![0] };
                 let target = self.name_below([dashed, namespace, "pod"]);
                 fill_hosts(&[host], |_| TTL, |_| target.clone(), query, answer)?;
+            }
+            [ref prefix @ .., "kube-dns", "kube-system", "svc"] => {
+                self.fill_service(self.own_service()?, Prefix::parse(prefix)?, query, answer)?;
             }
             [ref prefix @ .., service, namespace, "svc"] => {
                 let prefix = Prefix::parse(prefix)?;
@@ -239,7 +255,8 @@ impl Zone {
 
     /// The Service that stands for the zone's name servers.
     fn own_service(&self) -> Option<&Service> {
-        self.index.services.get(&NamespacedName::new("kube-system", "kube-dns")).map(|service| &**service)
+        let stored = self.index.services.get(&NamespacedName::new("kube-system", "kube-dns"));
+        stored.map(|service| &**service).or(self.stand_in.as_ref())
     }
 
     fn service_name(&self, service: &Service, endpoint: Option<&str>) -> Option<Name> {

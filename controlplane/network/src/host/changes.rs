@@ -60,7 +60,9 @@ impl Changes {
 
     /// Whether the machine has booted since a folder was used.
     pub(crate) fn are_void(state_dir: &Path) -> Result<bool, Error> {
-        Ok(files::read(&state_dir.join(FILE))?.is_some_and(|record: Record| record.boot_id != boot_id()))
+        let record: Option<Record> = files::read(&state_dir.join(FILE))?;
+        // Only a power cut leaves a malformed one.
+        Ok(record.map_or(Changes::exist(state_dir), |record| record.boot_id != boot_id()))
     }
 
     pub(crate) fn enable_forwarding(&mut self, family: Family, routing: &Routing) -> Result<(), Error> {

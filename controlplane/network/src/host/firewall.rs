@@ -59,7 +59,7 @@ pub(crate) fn admit(
 }
 
 /// A message for each firewall that may still drop the traffic of pods, with its remedy.
-pub(crate) fn obstacles(chains: &[ListedChain], pod_ranges: &[IpNet]) -> Vec<String> {
+pub(crate) fn obstacles(nftables: &Nftables, chains: &[ListedChain], pod_ranges: &[IpNet]) -> Vec<String> {
     let mut found = Vec::new();
     for &range in pod_ranges {
         let family = Family::of(range.addr());
@@ -87,8 +87,9 @@ pub(crate) fn obstacles(chains: &[ListedChain], pod_ranges: &[IpNet]) -> Vec<Str
         let program = family.choose("iptables", "ip6tables");
         let of_family =
             || chains.iter().filter(|chain| [family.number(), FAMILY_INET].contains(&chain.family));
+        let accepts = |chain| nftables.accepts(chain, range, LINK_PREFIX).unwrap_or(false);
         for chain in of_family().filter(|chain| chain.drops && !is_iptables_forward(chain, family)) {
-            let Some(hook) = chain.hook else { continue };
+            let Some(hook) = chain.hook.filter(|_| !accepts(chain)) else { continue };
             let place = format!("the chain {} of the nftables table {}", chain.name, chain.table);
             report(hook.point, &place, &|is_forward| match (&*chain.table, &*chain.name) {
                 ("filter", "INPUT") => with_iptables(program, is_forward),
@@ -103,7 +104,9 @@ pub(crate) fn obstacles(chains: &[ListedChain], pod_ranges: &[IpNet]) -> Vec<Str
                 });
             }
         }
-        if of_family().any(|chain| chain.table == "firewalld") {
+        if of_family()
+            .any(|chain| chain.table == "firewalld" && chain.name == "filter_INPUT" && !accepts(chain))
+        {
             found.push(format!(
                 "firewalld rejects the traffic of pods unless it trusts them: run `firewall-cmd --zone=trusted --add-source={range}`"
             ));

@@ -4,6 +4,7 @@ mod changes;
 pub(crate) mod firewall;
 mod legacy;
 mod monitor;
+mod overlaps;
 pub(crate) mod sysctl;
 
 use std::io;
@@ -11,9 +12,17 @@ use std::net::SocketAddr;
 
 pub(crate) use changes::Changes;
 pub(crate) use monitor::Monitor;
+pub(crate) use overlaps::overlaps_in;
+pub use overlaps::{Overlap, overlaps};
 use socket2::{Domain, Socket, Type};
 
 use crate::ip::Protocol;
+
+/// Whether this process is root only in a user namespace, as in an unprivileged system container.
+pub(crate) fn is_user_namespace() -> bool {
+    std::fs::read_to_string("/proc/self/uid_map")
+        .is_ok_and(|map| map.split_whitespace().ne(["0", "0", "4294967295"]))
+}
 
 /// Whether a process of the node listens on a local address, or on the wildcard address with its port.
 pub(crate) fn is_listening(address: SocketAddr, protocol: Protocol) -> bool {

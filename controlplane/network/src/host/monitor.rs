@@ -1,4 +1,4 @@
-//! Notifications of foreign changes to nftables, to addresses, and to the folder of CNI configurations.
+//! Notifications of foreign changes to nftables, to addresses and routes, and to the folder of CNI configurations.
 
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd};
@@ -10,7 +10,7 @@ use tokio::io::unix::AsyncFd;
 use crate::dataplane::Depth;
 use crate::error::{Context, Error};
 use crate::netlink::Socket;
-use crate::netlink::route::ADDRESS_GROUPS;
+use crate::netlink::route;
 use crate::nftables::{CHANGE_GROUP, changed_table};
 use crate::options::{Options, Switch};
 use crate::{files, proxy};
@@ -19,12 +19,12 @@ pub(crate) struct Monitor {
     rules: AsyncFd<Socket>,
     addresses: AsyncFd<Socket>,
     folder: Option<AsyncFd<OwnedFd>>,
-    /// The netlink port of our own changes.
-    own_port: u32,
+    /// The netlink ports of our own changes to nftables and to routes.
+    own_ports: [u32; 2],
 }
 
 impl Monitor {
-    pub(crate) fn open(options: &Options, own_port: u32) -> Result<Monitor, Error> {
+    pub(crate) fn open(options: &Options, own_ports: [u32; 2]) -> Result<Monitor, Error> {
         let mut folder = None;
         if options.pod_network != Switch::Off {
             let path = &options.paths.cni_conf_dir;
@@ -38,9 +38,9 @@ impl Monitor {
         }
         Ok(Monitor {
             rules: Socket::netfilter(CHANGE_GROUP).and_then(register).context("watch nftables")?,
-            addresses: Socket::route(ADDRESS_GROUPS).and_then(register).context("watch addresses")?,
+            addresses: Socket::route(route::CHANGE_GROUPS).and_then(register).context("watch addresses")?,
             folder,
-            own_port,
+            own_ports,
         })
     }
 
@@ -72,7 +72,9 @@ impl Monitor {
     pub(crate) fn take(&self) -> Option<Depth> {
         let mut depth = None;
         let is_complete = self.rules.get_ref().drain(|notification| {
-            if let Some(table) = changed_table(notification).filter(|_| notification.port != self.own_port) {
+            if let Some(table) =
+                changed_table(notification).filter(|_| notification.port != self.own_ports[0])
+            {
                 depth =
                     depth.max(Some(if table == proxy::TABLE { Depth::Everything } else { Depth::Machine }));
             }
@@ -81,7 +83,10 @@ impl Monitor {
             depth = Some(Depth::Everything);
         }
         let mut has_changed = false;
-        let is_complete = self.addresses.get_ref().drain(|_| has_changed = true);
+        let is_complete = self
+            .addresses
+            .get_ref()
+            .drain(|notification| has_changed |= route::concerns_us(notification, self.own_ports[1]));
         has_changed |= !is_complete.unwrap_or(false);
         while self.folder.as_ref().is_some_and(|folder| rustix::io::read(folder, &mut [0; 4096]).is_ok()) {
             has_changed = true;

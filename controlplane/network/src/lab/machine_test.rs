@@ -3,7 +3,7 @@
 use super::objects::{service, slice};
 use super::*;
 use crate::dataplane::Depth;
-use crate::nftables::{Item, Nftables, Point, Table, TableId};
+use crate::nftables::{Item, Nftables, Point, Rule, Side, Table, TableId, Verdict};
 use crate::teardown;
 
 pub(super) const FILTER: TableId<'static> = TableId { family: Family::V4, name: "filter" };
@@ -120,6 +120,8 @@ fn teardown_leaves_forwarding_on_for_an_engine_that_came_later() {
 #[ignore = "stage unit"]
 fn each_part_steps_aside_for_a_foreign_one_and_returns() {
     let Some(mut lab) = Lab::started() else { return };
+    lab.apply([service("web", "10.96.0.80", 30080, Value::Null)]);
+    assert!(ip("route show").contains("10.96.0.80"));
     assert_eq!(tables(), set(["keelson", "keelson-pods"]));
     let foreign = lab.options.paths.cni_conf_dir.join("10-flannel.conflist");
     fs::write(&foreign, "{}").unwrap();
@@ -135,10 +137,53 @@ fn each_part_steps_aside_for_a_foreign_one_and_returns() {
     let _health = TcpListener::bind("127.0.0.1:10256").unwrap();
     survey(&mut lab);
     assert_eq!(tables(), set(["keelson-pods", "kube-proxy"]));
-    assert!(!ip("route show").contains("10.96.0.0/12"));
+    assert!(!ip("route show").contains("10.96.0.80"));
 
     (lab.options.service_proxy, lab.options.pod_network) = (Switch::On, Switch::Off);
     assert_eq!(lab.start(), None);
     assert_eq!(tables(), set(["keelson", "kube-proxy"]));
     assert!(!lab.conflist().exists() && fs::read_dir(&lab.options.paths.cni_bin_dir).unwrap().count() == 0);
+}
+
+#[test]
+#[ignore = "stage unit"]
+fn a_firewall_that_accepts_all_of_the_pods_traffic_is_not_reported() {
+    let Some(mut lab) = Lab::started() else { return };
+    let rule = || Rule::new(Family::V4);
+    let from = |range: &str| rule().within(Side::Source, range.parse().unwrap());
+    for (condition, chain, is_reported) in [
+        (from("10.244.0.0/16"), "user", false),
+        (from("10.244.0.0/25"), "user", true),
+        (rule().link_prefix(Side::Source, "kl"), "user", false),
+        (from("10.244.0.0/24"), "unused", true),
+        (from("10.244.0.0/24"), "user", false),
+        (from("10.244.0.0/24").protocol(crate::ip::Protocol::Udp), "user", true),
+    ] {
+        let accept = condition.then(Verdict::Accept);
+        let chains = ["user", "unused"]
+            .map(|name| Item::chain(name, Vec::from_iter((name == chain).then(|| accept.clone()))));
+        let input = Item::filter("INPUT", Point::Input, 0, vec![rule().then(Verdict::Jump("user".into()))]);
+        let nftables = Nftables::open().unwrap();
+        nftables.sync(FILTER, &mut chains.into_iter().chain([input]).collect()).unwrap();
+        nftables.drop_by_default(FILTER, "INPUT");
+        assert_eq!(survey(&mut lab).len(), usize::from(is_reported), "{accept:?} in {chain}");
+    }
+}
+
+#[test]
+#[ignore = "stage unit"]
+fn a_ready_node_with_the_same_address_is_named() {
+    let Some(mut lab) = Lab::started() else { return };
+    let mut twin = objects::node(&["10.244.1.0/24"], &[NODE_IP]);
+    twin["metadata"] = json!({ "name": "twin", "annotations": lab.agent().annotations().unwrap() });
+    twin["metadata"]["annotations"].as_object_mut().unwrap().retain(|_, value| !value.is_null());
+    twin["status"]["conditions"] = json!([{ "type": "Ready", "status": "True" }]);
+    for event in [
+        keelson_client::Event::Applied { old: None, new: objects::decode(&twin) },
+        keelson_client::Event::Synced,
+    ] {
+        lab.agent().observe_nodes(&event);
+    }
+    let said = survey(&mut lab).concat();
+    assert!(said.starts_with("the nodes here and twin both have the address 192.0.2.10"), "{said}");
 }

@@ -223,3 +223,17 @@ fn network_trap_13_the_health_check_fails_while_the_last_endpoint_terminates_and
     assert_eq!(agent.reasons.recv_timeout(PATIENCE).unwrap(), "FailedToStartServiceHealthcheck");
     agent.until("the old port is closed", || check().is_err());
 }
+
+#[test]
+#[ignore = "stage unit"]
+fn deleted_routes_are_restored_without_waiting_for_the_period() {
+    let Some(lab) = Lab::new() else { return };
+    let agent = ready_agent(&lab, web(Value::Null));
+    let _a = lab.pod("a");
+    // The sync for the new pod may restore them once.
+    for _ in 0..3 {
+        ip("route delete 10.96.0.80\nroute delete 10.244.0.1");
+        agent.until("both routes", || ip("route show proto 107").lines().count() == 2);
+    }
+    assert_eq!(lab.node.ask("10.96.0.80:80"), "a 192.0.2.10");
+}

@@ -72,24 +72,26 @@ fn network_trap_09_a_pod_reaches_itself_through_its_service() {
 
 #[test]
 #[ignore = "stage unit"]
-fn missing_endpoints_and_ports_are_refused_and_unallocated_addresses_dropped() {
+fn missing_endpoints_and_ports_are_refused_and_unallocated_addresses_left_to_their_hosts() {
     let Some(mut lab) = Lab::started() else { return };
     let pod = lab.pod("pod");
     // Neither may answer in a Service's place.
     lab.node.serve("0.0.0.0:80", "node");
     lab.node.serve("0.0.0.0:30080", "node");
     lab.apply([load_balancer(Value::Null), slice("web", &["10.244.0.1 unready"])]);
-    ip("route add 198.51.100.0/24 via 192.0.2.1");
+    ip("route add default via 192.0.2.1");
+    lab.outside.enter(|| ip("address add 10.100.5.9/32 dev lo\naddress add 10.96.0.80/32 dev lo"));
+    lab.outside.serve("0.0.0.0:80", "neighbour");
     for client in [&pod, &lab.node] {
         for address in [WEB, "10.96.0.80:81", "192.0.2.10:30080", "198.51.100.1:80"] {
             assert_eq!(client.answers(address), set(["ConnectionRefused"]), "{address}");
         }
-        assert!(client.is_dropped("10.96.0.99:80"));
+        assert_eq!(client.ask("10.100.5.9:80"), "neighbour 192.0.2.10");
     }
     assert_eq!(lab.outside.ask("192.0.2.10:30080"), "ConnectionRefused");
     assert_eq!(ask_udp(&pod.udp(WEB)), "ConnectionRefused");
     lab.delete("Service", "web");
-    assert!(pod.is_dropped(WEB));
+    assert_eq!(pod.ask(WEB), "neighbour 192.0.2.10");
     assert_eq!(lab.outside.ask("192.0.2.10:30080"), "node 192.0.2.1");
 }
 
@@ -231,7 +233,7 @@ fn a_restart_catches_up_with_thousands_of_services() {
         ["10.97.0.0:80", "10.97.7.208:80"].map(|address| client.ask(address)),
         ["a 10.244.0.3", "b 10.244.0.3"]
     );
-    assert!(client.is_dropped("10.97.0.1:80"));
+    assert_eq!(client.ask("10.97.0.1:80"), "NetworkUnreachable");
 }
 
 #[test]
@@ -296,7 +298,10 @@ fn the_dns_address_is_local_until_pods_serve_it() {
     assert_eq!(answers(), ["dns 10.244.0.2"; 2]);
     assert_eq!(lab.node.ask("10.96.0.10:53"), "dns 10.96.0.10");
     let tracked = fs::read_to_string("/proc/thread-self/net/stat/nf_conntrack").unwrap();
-    assert!(tracked.lines().skip(1).all(|line| line.starts_with("00000000")), "{tracked}");
+    assert!(
+        crate::host::is_user_namespace() || tracked.lines().skip(1).all(|line| line.starts_with("00000000")),
+        "{tracked}"
+    );
     assert_eq!(lab.node.ask("10.244.0.2:8080"), "client 192.0.2.10");
 
     lab.apply([slice("dns", &["10.244.0.1"])]);

@@ -1,7 +1,7 @@
 //! Links, addresses, routes and neighbours of one network namespace.
 //!
 //! # Invariants
-//! - Our routes carry [`PROTOCOL`]; no other route is listed or deleted.
+//! - Our routes carry [`PROTOCOL`]; no other route is deleted.
 //!
 //! Source: Linux `include/uapi/linux/rtnetlink.h`, `if_link.h`, `if_addr.h`, `neighbour.h`, `pkt_sched.h`.
 
@@ -20,14 +20,14 @@ use libc::{
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 use super::tunnel::{self, Entry};
-use super::{ACK, Attributes, CREATE, DUMP, EXCLUSIVE, REPLACE, Socket, Writer};
+use super::{ACK, Attributes, CREATE, DUMP, EXCLUSIVE, REPLACE, Reply, Socket, Writer};
 use crate::error::unless_gone;
 use crate::ip::{Family, from_octets, octets};
 
 /// The index of `lo` in every network namespace.
 pub(crate) const LOOPBACK: u32 = 1;
-/// The multicast groups of IPv4 and IPv6 address changes.
-pub(crate) const ADDRESS_GROUPS: u32 = 0x10 | 0x100;
+/// The multicast groups of changes to addresses, routes and routing rules, each for IPv4 and IPv6.
+pub(crate) const CHANGE_GROUPS: u32 = (0x10 | 0x100) | (0x40 | 0x400) | (0x80 | 0x4_0000);
 /// The origin of our routes: `k`, which no routing daemon has registered.
 pub(super) const PROTOCOL: u8 = 107;
 /// Our routing table for packets from pods, and the priority of the rules that lead to it.
@@ -120,6 +120,10 @@ impl Routing {
             })?;
             thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
         })
+    }
+
+    pub(crate) fn port(&self) -> u32 {
+        self.0.port()
     }
 
     pub(crate) fn links(&self) -> io::Result<Vec<Link>> {
@@ -220,6 +224,17 @@ impl Routing {
         })
     }
 
+    /// The destinations of other programs' routes in all tables, each with the index of its link.
+    pub(crate) fn foreign_routes(&self) -> io::Result<Vec<(IpNet, u32)>> {
+        self.0.dump(&Writer::request(RTM_GETROUTE, DUMP, &[0; 12], |_| ()), |payload| {
+            let [_, prefix, _, _, _, protocol, _, kind] = *payload.first_chunk()?;
+            let attributes = Attributes::after(12, payload);
+            let destination = IpNet::new(from_octets(attributes.get(RTA_DST)?)?, prefix).ok()?;
+            let is_foreign = protocol != PROTOCOL && kind == RTN_UNICAST && word(payload, 8)? & CLONED == 0;
+            is_foreign.then_some((destination, attributes.native(RTA_OIF)?))
+        })
+    }
+
     /// None if the machine has no route to the address.
     pub(crate) fn uplink(&self, address: IpAddr, links: &[Link]) -> Option<Uplink> {
         let family = Family::of(address);
@@ -263,6 +278,19 @@ impl Routing {
     /// Adds a permanent neighbour entry.
     pub(crate) fn add_neighbour(&self, link: u32, address: IpAddr, mac: Mac) -> io::Result<()> {
         self.add_entry(link, Entry::Neighbour(mac, address))
+    }
+}
+
+/// Whether a notification of [`CHANGE_GROUPS`] needs a sync. A routing daemon's own changes need none.
+pub(crate) fn concerns_us(notification: &Reply<'_>, own_port: u32) -> bool {
+    let Some(&[family, _, _, _, _, protocol]) = notification.payload.first_chunk() else { return false };
+    match notification.kind {
+        RTM_NEWADDR | RTM_DELADDR => true,
+        RTM_DELROUTE => protocol == PROTOCOL && notification.port != own_port,
+        libc::RTM_DELRULE => notification.port != own_port,
+        // A link is up again. Its IPv4 routes went without a notification.
+        RTM_NEWROUTE => family == Family::V4.number() && protocol == libc::RTPROT_KERNEL,
+        _ => false,
     }
 }
 

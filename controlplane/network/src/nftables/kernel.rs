@@ -10,10 +10,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
+use ipnet::IpNet;
+
 use super::rule::{COMMENT_PREFIX, put_verdict};
 use super::{
     Chain, Changes, Data, Element, Field, Hook, Item, Point, Rule, Set, SetKind, Table, TableId, Tuple,
-    Verdict, types,
+    Verdict, foreign, types,
 };
 use crate::error::unless_gone;
 use crate::ip::Family;
@@ -107,6 +109,33 @@ impl Nftables {
     /// The chains of all tables.
     pub(crate) fn chains(&self) -> io::Result<Vec<ListedChain>> {
         self.0.dump(&Writer::request(GET_CHAIN, DUMP, &[0; 4], |_| ()), read_chain)
+    }
+
+    /// Whether a chain, or one that it leads to, has a rule that accepts all packets from `sources` on links with a prefix.
+    pub(crate) fn accepts(&self, chain: &ListedChain, sources: IpNet, link_prefix: &str) -> io::Result<bool> {
+        let request = Writer::request(GET_RULE, DUMP, &[chain.family, 0, 0, 0], |message| {
+            message.text(1, &chain.table);
+        });
+        let rules = self.0.dump(&request, |payload| {
+            let rule = Attributes::after(4, payload);
+            let expressions = rule.nested(4)?;
+            let accepts = foreign::accepts_all(expressions, sources, link_prefix) == Some(true);
+            Some((rule.text(2)?.to_owned(), accepts, foreign::target(expressions).map(str::to_owned)))
+        })?;
+        let mut unvisited: BTreeMap<String, Vec<_>> = BTreeMap::new();
+        rules
+            .into_iter()
+            .for_each(|(chain, accepts, target)| unvisited.entry(chain).or_default().push((accepts, target)));
+        let mut reached = vec![chain.name.clone()];
+        while let Some(name) = reached.pop() {
+            for (accepts, target) in unvisited.remove(&name).into_iter().flatten() {
+                if accepts {
+                    return Ok(true);
+                }
+                reached.extend(target);
+            }
+        }
+        Ok(false)
     }
 
     /// Makes `wanted` the only rules of ours in a foreign chain. They stand last, so that the owner's rules still decide first.

@@ -6,6 +6,7 @@
 //!
 //! Source: Linux `include/uapi/linux/netfilter/nf_tables.h`.
 
+mod foreign;
 mod kernel;
 mod rule;
 mod types;

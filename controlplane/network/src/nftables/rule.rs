@@ -233,6 +233,21 @@ impl Rule {
             })
     }
 
+    /// `udp sport set PORT`, after the protocol, which is UDP or TCP.
+    pub(crate) fn set_port(self, side: Side, protocol: Protocol, port: u16) -> Rule {
+        // The checksum's type, offset and flags. The flag leaves a UDP checksum of zero, which means none, as it is.
+        let [kind, offset, flags] = if protocol == Protocol::Udp { [0, 0, 1] } else { [1, 16, 0] };
+        self.immediate(REGISTER, &port.to_be_bytes()).expression("payload", |data| {
+            data.big(5, REGISTER)
+                .big(2, 2)
+                .big(3, side.choose(0, 2))
+                .big(4, 2)
+                .big(6, kind)
+                .big(7, offset)
+                .big(8, flags)
+        })
+    }
+
     /// `notrack`
     pub(crate) fn notrack(self) -> Rule {
         self.expression("notrack", |data| data)

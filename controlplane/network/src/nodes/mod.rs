@@ -259,9 +259,24 @@ impl Nodes {
         if own.addresses.is_empty() && !self.is_address_overdue {
             return Ok(Vec::new());
         }
-        let problems: BTreeSet<String> = plan.problems.into_iter().chain(refused).collect();
+        let problems: BTreeSet<String> =
+            plan.problems.into_iter().chain(refused).chain(self.duplicates(own)).collect();
         let old = std::mem::replace(&mut self.problems, problems);
         Ok(self.problems.difference(&old).cloned().collect())
+    }
+
+    /// A message for each Ready node that has an address of this one.
+    fn duplicates(&self, own: &Peer) -> impl Iterator<Item = String> {
+        let ready = self.all.values().filter(|facts| facts.is_ready).filter_map(|facts| facts.peer.as_ref());
+        ready.filter(|peer| peer.name != own.name).filter_map(|peer| {
+            let mut addresses = peer.addresses.iter().map(IpNet::addr);
+            let shared = addresses.find(|its| own.addresses.iter().any(|own| own.addr() == *its))?;
+            Some(format!(
+                "the nodes {} and {} both have the address {shared}, so their pods cannot reach each other; give each its own with \
+                 --node-ip, or a server with --advertise-address",
+                own.name, peer.name
+            ))
+        })
     }
 
     fn describe(&self, own: &Peer, peers: &[Peer], paths: &[plan::Path<'_>]) -> Topology {

@@ -45,7 +45,7 @@ pub(crate) struct Host {
     pub(crate) pod_ranges: Vec<IpNet>,
     /// Those of this node's pods, as far as they are known apart.
     pub(crate) own_pod_ranges: Vec<IpNet>,
-    pub(crate) service_ranges: Vec<IpNet>,
+    pub(crate) is_user_namespace: bool,
     /// The local cluster DNS server.
     pub(crate) dns: Option<SocketAddr>,
 }
@@ -62,6 +62,10 @@ pub(crate) struct Proxy {
     foreign_dns: Option<NamespacedName>,
     /// UDP frontends that have changed, with the servers whose flows may go on.
     changed_udp: BTreeMap<SocketAddr, Vec<SocketAddr>>,
+    /// The served ClusterIPs, each with the number of its frontends.
+    cluster_ips: BTreeMap<IpAddr, usize>,
+    /// Those that have come (true) or gone.
+    changed_ips: BTreeMap<IpAddr, bool>,
     health_checks: BTreeMap<NamespacedName, HealthCheck>,
     /// The served Services of the type LoadBalancer.
     balancers: BTreeSet<NamespacedName>,
@@ -79,11 +83,14 @@ impl Proxy {
             claims: BTreeMap::new(),
             foreign_dns: None,
             changed_udp: BTreeMap::new(),
+            cluster_ips: BTreeMap::new(),
+            changed_ips: BTreeMap::new(),
             health_checks: BTreeMap::new(),
             balancers: BTreeSet::new(),
         };
         if let Some(server) = proxy.host.dns {
-            proxy.table(Family::of(server.ip())).add(dns::chains(server));
+            let chains = dns::chains(server, proxy.host.is_user_namespace);
+            proxy.table(Family::of(server.ip())).add(chains);
         }
         proxy
     }
@@ -103,6 +110,15 @@ impl Proxy {
     /// Whether a load balancer may ask for the proxy's health. Without one the port is left to the machine.
     pub(crate) fn has_balancers(&self) -> bool {
         !self.balancers.is_empty()
+    }
+
+    pub(crate) fn cluster_ips(&self) -> impl Iterator<Item = IpAddr> {
+        self.cluster_ips.keys().copied()
+    }
+
+    /// The ClusterIPs that have come (true) or gone since the last call.
+    pub(crate) fn take_changed_ips(&mut self) -> BTreeMap<IpAddr, bool> {
+        std::mem::take(&mut self.changed_ips)
     }
 
     /// The UDP frontends that have changed since the last call, each with the servers whose flows may go on.
@@ -181,6 +197,11 @@ impl Proxy {
             let table = self.table(Family::of(key.address.ip()));
             table.add(new.into_iter().flat_map(rules::items));
             table.remove(old.iter().flat_map(rules::items));
+            let [was, is] =
+                [old.as_ref(), new].map(|served| served.is_some_and(|served| served.kind == Kind::ClusterIp));
+            if was != is {
+                self.count_frontend(key.address.ip(), is);
+            }
             if key.protocol == Protocol::Udp && !new.is_some_and(Frontend::keeps_flows) {
                 let serving = new.map(|frontend| frontend.backends.serving.clone());
                 self.changed_udp.insert(key.address, serving.unwrap_or_default());
@@ -192,13 +213,20 @@ impl Proxy {
         }
     }
 
+    fn count_frontend(&mut self, cluster_ip: IpAddr, is_added: bool) {
+        let before = self.cluster_ips.remove(&cluster_ip).unwrap_or(0);
+        let count = if is_added { before + 1 } else { before - 1 };
+        self.cluster_ips.extend((count > 0).then_some((cluster_ip, count)));
+        self.changed_ips.insert(cluster_ip, count > 0);
+    }
+
     /// The local server steps aside while pods behind a Service with its address are ready.
     fn set_foreign_dns(&mut self, server: SocketAddr, name: &NamespacedName, is_foreign: bool) {
         let table = &mut self.tables[Family::of(server.ip()) as usize];
         if is_foreign && self.foreign_dns.replace(name.clone()).is_none() {
-            table.remove(dns::chains(server));
+            table.remove(dns::chains(server, self.host.is_user_namespace));
         } else if !is_foreign && self.foreign_dns.take_if(|owner| owner == name).is_some() {
-            table.add(dns::chains(server));
+            table.add(dns::chains(server, self.host.is_user_namespace));
         }
     }
 }

@@ -2,7 +2,8 @@
 //!
 //! | map or set | key | value |
 //! |---|---|---|
-//! | `services` | address, protocol, port | a picking chain, `external` or `external-local` |
+//! | `services` | address, protocol, port | the picking chain of a ClusterIP |
+//! | `externals`, `local-externals` | the same, of the other frontends, by traffic policy | |
 //! | `cluster-picks`, `local-picks` | the same | the picking chain of an external frontend, by traffic policy |
 //! | `endpoints`, `local-endpoints` | the same and an index | address and port |
 //! | `refused` | address, protocol, port | `refuse` without any endpoint, drop without a local one |
@@ -13,6 +14,7 @@
 //! - All frontends with N endpoints share the chain `pick-N`. The kernel checks each new rule against every map, so a chain per
 //!   Service would make loading quadratic. Only session affinity and source ranges need chains of their own.
 //! - Those chains are named after their content, so they are never changed.
+//! - No verdict map leads to another. Older kernels walk every path at each change, which would take quadratic time.
 //!
 //! Source: Kubernetes `pkg/proxy/nftables`, for the hooks, their priorities and the masquerade mark.
 
@@ -52,6 +54,8 @@ pub(super) fn skeleton(family: Family, host: &Host) -> Vec<Item> {
     let maps = ["services", "cluster-picks", "local-picks", "refused", "source-ranges"];
     let mut items = Vec::from(maps.map(|name| Item::set(name, KEY, SetKind::Verdicts)));
     items.extend([
+        Item::set("externals", KEY, SetKind::Keys),
+        Item::set("local-externals", KEY, SetKind::Keys),
         Item::set("cluster-ips", SERVER, SetKind::Keys),
         Item::set("hairpin", BOTH_ENDS, SetKind::Keys),
     ]);
@@ -59,7 +63,7 @@ pub(super) fn skeleton(family: Family, host: &Host) -> Vec<Item> {
         items.extend([Item::set(pool.0, INDEXED_KEY, SetKind::Targets), pick_chain(family, pool, 1).1]);
     }
     items.extend(translation(family, host));
-    items.extend(filters(family, host));
+    items.extend(filters(family));
     items
 }
 
@@ -72,7 +76,11 @@ fn translation(family: Family, host: &Host) -> [Item; 6] {
         services
             .push(rule().member(SERVER, "cluster-ips").outside(Source, pods()).set_mark(MASQUERADE, true));
     }
-    services.push(rule().dispatch(KEY, "services"));
+    services.extend([
+        rule().dispatch(KEY, "services"),
+        rule().member(KEY, "externals").then(Verdict::Goto("external".into())),
+        rule().member(KEY, "local-externals").then(Verdict::Goto("external-local".into())),
+    ]);
 
     // This node's clients are not subject to the external traffic policy. A pod of another node is: an endpoint on a third one
     // would answer it directly.
@@ -98,17 +106,12 @@ fn translation(family: Family, host: &Host) -> [Item; 6] {
     ]
 }
 
-fn filters(family: Family, host: &Host) -> [Item; 7] {
+fn filters(family: Family) -> [Item; 7] {
     let rule = || Rule::new(family);
-    let mut untranslated = vec![
+    let untranslated = vec![
         rule().dispatch(KEY, "refused"),
         rule().member(SERVER, "cluster-ips").then(Verdict::Goto("refuse".into())),
     ];
-    for range in family.ranges(&host.service_ranges) {
-        // Only what takes our route, which for IPv4 leads to `lo`: a LAN or VPN may lie inside the range.
-        let routed = family.choose(rule().leaves_by(true, LOOPBACK), rule());
-        untranslated.push(routed.within(Destination, range).local(false, Destination).then(Verdict::Drop));
-    }
     let check = || vec![rule().state(State::New).then(Verdict::Jump("untranslated".into()))];
     let check_source = || vec![rule().state(State::New).dispatch(KEY, "source-ranges")];
     [
@@ -139,11 +142,11 @@ pub(super) fn items(frontend: &Frontend) -> Vec<Item> {
         (Kind::ClusterIp, false) => out.pick("services", CLUSTER, cluster),
         (Kind::ClusterIp, true) => out.pick("services", LOCAL, local),
         (_, false) => {
-            out.verdict("services", Verdict::Goto("external".into()));
+            out.member("externals");
             out.pick("cluster-picks", CLUSTER, cluster);
         }
         (_, true) => {
-            out.verdict("services", Verdict::Goto("external-local".into()));
+            out.member("local-externals");
             out.pick("cluster-picks", CLUSTER, cluster);
             out.pick("local-picks", LOCAL, local);
         }
@@ -167,6 +170,10 @@ struct Items<'a> {
 }
 
 impl Items<'_> {
+    fn member(&mut self, set: &'static str) {
+        self.items.push(Item::element(set, self.key.clone(), Data::None));
+    }
+
     fn verdict(&mut self, map: &'static str, verdict: Verdict) {
         self.items.push(Item::element(map, self.key.clone(), Data::Verdict(verdict)));
     }

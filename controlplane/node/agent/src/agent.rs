@@ -5,29 +5,29 @@
 //! - Nothing waits for the API server: a restart without it still supervises containerd and serves the node's port.
 //! - Dropping the future touches no container, mount, cgroup or rule.
 
-use std::convert::Infallible;
-use std::fs;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::pin::pin;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::future::{self, BoxFuture, FutureExt as _};
 use keelson_balancer::Balancer;
-use keelson_cgroups::{Cgroups, Driver, Limits, Version};
+use keelson_cgroups::{Cgroups, Driver, Version};
 use keelson_client::{Client, Clock, Informers, User};
 use keelson_cri::v1;
 use keelson_kuberuntime::{Endpoints, ImageGc, KubeRuntime, LocalImages};
 use keelson_network::{Cluster, DnsSockets, Network};
 use keelson_node::{Kubelet, NodeDescription};
 use keelson_node_server::{Rotation, Server, StartError};
-use keelson_podconfig::ResolvConf;
 use keelson_volumes::Volumes;
 use rustix::process::{Resource, Rlimit};
-use serde_json::{Value, json};
+use serde_json::Value;
+use tokio::task::{AbortHandle, JoinSet};
 
+use crate::configz::configuration;
 use crate::containerd::{self, Containerd};
 use crate::credentials::Credentials;
 use crate::error::{chain, need_root};
@@ -35,33 +35,82 @@ use crate::images::Images;
 use crate::images::engines::Engines;
 use crate::lock::{self, Lock};
 use crate::machine::{self, Resources};
-use crate::{Account, Error, Installation, Options, OwnRuntime, RuntimeOptions, balancer, files};
+use crate::meter::{MachineMeter, Sources};
+use crate::{
+    Account, DEFAULT_CGROUP_ROOT, Error, Installation, Options, OwnRuntime, RuntimeOptions, balancer, files,
+    process, reserved, systemd, upstreams,
+};
 
 pub(crate) const CGROUP_MOUNT: &str = "/sys/fs/cgroup";
 const USER_AGENT: &str = "kubelet/v1.37.0";
-/// The kubelet's: the kernel kills every container before the agent and its containerd.
-const OOM_SCORE_ADJ: &str = "-999";
 /// A shell's 1024 are too few for the probes and streams of a full node.
 const OPEN_FILES_MAX: u64 = 1 << 20;
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The attempts between two warnings about an absent runtime.
 const ATTEMPTS_PER_WARNING: u64 = 30;
-const DNS_PORT: u16 = 53;
+/// The time of a shutdown after the grace period, for kills and sandboxes.
+pub(crate) const SHUTDOWN_MARGIN: Duration = Duration::from_secs(20);
 
 /// A part of the agent; it never ends.
 type Part = BoxFuture<'static, ()>;
 
 /// Runs the agent; returns only if it cannot start, or a part of it has failed. `started` is called once all parts run.
 pub async fn run(options: &Options, clock: Arc<dyn Clock>, started: impl FnOnce()) -> Error {
-    let Err(error) = try_run(options, clock, started).await;
-    error
+    run_until(options, clock, started, future::pending()).await.expect_err("it is never asked to stop")
 }
 
-async fn try_run(
+/// The same until `stop` completes. If the machine is shutting down then, the pods are stopped first.
+///
+/// # Errors
+/// Those of [`run`].
+pub async fn run_until(
     options: &Options,
     clock: Arc<dyn Clock>,
     started: impl FnOnce(),
-) -> Result<Infallible, Error> {
+    stop: impl Future<Output = ()>,
+) -> Result<(), Error> {
+    let mut stop = pin!(stop);
+    let mut running = tokio::select! {
+        running = start(options, Arc::clone(&clock)) => running?,
+        () = &mut stop => return Ok(()),
+    };
+    started();
+    tokio::select! {
+        () = stop => {}
+        ended = running.tasks.join_next() => {
+            let cause = ended.and_then(Result::err).map_or_else(|| "it has returned".to_owned(), |error| error.to_string());
+            let problem = format!("a part of the node agent has ended: {cause}");
+            return Err(Error::new(problem, "start the agent again; containers keep running"));
+        }
+    }
+    let grace_period = options.shutdown_grace_period;
+    // DNS and the service proxy go on for the pods that are stopping.
+    running.kubelet.abort();
+    if grace_period.is_zero() || !systemd::is_stopping().await {
+        tracing::info!("node agent stopped; containers keep running");
+        return Ok(());
+    }
+    tracing::info!("the machine is shutting down; stopping all pods");
+    match process::within(&*clock, grace_period + SHUTDOWN_MARGIN, running.pods.shut_down(grace_period)).await
+    {
+        Some(Ok(())) => tracing::info!("all pods have stopped"),
+        Some(Err(status)) => tracing::warn!(error = keelson_cri::error_text(&status), "cannot stop all pods"),
+        None => tracing::warn!("some pods have not stopped within --shutdown-grace-period"),
+    }
+    Ok(())
+}
+
+/// An agent whose parts run until it is dropped.
+struct Running {
+    tasks: JoinSet<()>,
+    /// The task of the pod machines and of eviction.
+    kubelet: AbortHandle,
+    pods: Arc<KubeRuntime>,
+    _server: Server,
+    _runtime: ReadyRuntime,
+}
+
+async fn start(options: &Options, clock: Arc<dyn Clock>) -> Result<Running, Error> {
     let credentials = Arc::new(Credentials::load(&options.kubeconfig, clock.now())?);
     need_root("keelson agent")?;
     set_up_process();
@@ -79,17 +128,24 @@ async fn try_run(
             started.balancer
         });
     let capacity = Resources::capacity(&options.root_dir, options.pods_max)?;
-    let cgroups = Arc::new(context.cgroups(&runtime.cri, &capacity).await?);
+    let of_pods = capacity.without([&options.system_reserved, &options.kube_reserved])?;
+    let allocatable = of_pods.allocatable(&capacity, &options.eviction);
+    let cgroups = Arc::new(context.cgroups(&runtime.cri, &of_pods).await?);
     let client_ca_file = context.client_ca_file(&credentials)?;
 
     // Nothing is awaited from here until the ports are bound, so no part acts beside a kubelet that has them.
-    let pods = context.pods(&runtime, &cgroups, &capacity);
+    let pods = context.pods(&runtime, &cgroups, &capacity, &allocatable);
     let clock = &context.clock;
-    let kubelet = Kubelet::new(credentials.clone(), Arc::clone(clock), describe(options, &capacity), pods);
-    let _server = context.serve(
+    let kubelet = Kubelet::new(
+        credentials.clone(),
+        Arc::clone(clock),
+        describe(options, &capacity, &allocatable),
+        pods.clone(),
+    );
+    let server = context.serve(
         ServedNode { kubelet: Arc::clone(&kubelet), balancer },
         &runtime.cri,
-        cgroups,
+        Arc::clone(&cgroups),
         client_ca_file,
     )?;
     let rotation = Rotation {
@@ -103,18 +159,24 @@ async fn try_run(
         announce_pod_cidrs(Arc::clone(&kubelet), cri, Arc::clone(clock)).boxed(),
         context.local_path(),
         async move { credentials.follow(&*own_clock).await }.boxed(),
-        async move { kubelet.run().await }.boxed(),
+        reserved::keep_capping(Arc::clone(&cgroups), of_pods.clone(), Arc::clone(clock)).boxed(),
     ]);
-    let mut tasks: tokio::task::JoinSet<()> = runtime.parts.drain(..).collect();
-    started();
-    let cause = match tasks.join_next().await {
-        Some(Err(error)) => error.to_string(),
-        _ => "it has returned".to_owned(),
-    };
-    Err(Error::new(
-        format!("a part of the node agent has ended: {cause}"),
-        "start the agent again; containers keep running",
-    ))
+    let sources = Arc::new(Sources {
+        cgroups,
+        root_dir: options.root_dir.clone(),
+        pod_logs_dir: options.pod_logs_dir.clone(),
+        image_dir: OnceLock::new(),
+        capacity,
+        pods_memory_bytes: of_pods.memory_bytes,
+    });
+    let meter =
+        MachineMeter { sources, cri: runtime.cri.clone(), pods: Arc::clone(&pods), clock: Arc::clone(clock) };
+    let (mut tasks, thresholds): (JoinSet<()>, _) =
+        (runtime.parts.drain(..).collect(), options.eviction.clone());
+    let kubelet = tasks.spawn(async move {
+        future::join(kubelet.run(), kubelet.run_eviction(&thresholds, &meter)).await;
+    });
+    Ok(Running { tasks, kubelet, pods, _server: server, _runtime: runtime })
 }
 
 /// Sets what containerd and containers inherit, so that it does not depend on the caller's shell.
@@ -125,9 +187,7 @@ fn set_up_process() {
     if let Err(error) = rustix::process::setrlimit(Resource::Nofile, Rlimit { current, ..files }) {
         tracing::warn!(%error, "cannot raise the limit of open files");
     }
-    if machine::lowers_oom_score()
-        && let Err(error) = fs::write("/proc/self/oom_score_adj", OOM_SCORE_ADJ)
-    {
+    if let Err(error) = machine::lower_oom_score() {
         tracing::warn!(%error, "cannot lower the agent's OOM score");
     }
 }
@@ -145,6 +205,7 @@ struct ReadyRuntime {
     cri: keelson_cri::Client,
     local_images: Option<Arc<dyn LocalImages>>,
     endpoints: Option<Arc<dyn Endpoints>>,
+    unsynced_dir: Option<PathBuf>,
     parts: Vec<Part>,
     _locks: Vec<Lock>,
 }
@@ -164,7 +225,12 @@ impl Context<'_> {
         let (mut parts, cluster) = self.network(own, &installation, program)?;
         let containerd = Containerd::start(&installation, Arc::clone(clock)).await?;
         let cri = keelson_cri::Client::new(installation.socket());
+        let unsynced_dir = Some(installation.unsynced_dir());
         let images = Images::new(installation, Arc::clone(clock));
+        if let Err(error) = images.repair().await {
+            let remedy = "reboot, or use keelson image remove for an image whose pods fail";
+            tracing::warn!(error, remedy, "cannot repair the images that a power cut may have damaged");
+        }
         images.ensure_pause().await?;
         parts.push(containerd.supervise().boxed());
         let programs = own.local_image_engines.clone();
@@ -174,6 +240,7 @@ impl Context<'_> {
             cri,
             local_images,
             endpoints: Some(Arc::new(Proxies(cluster))),
+            unsynced_dir,
             parts,
             _locks: locks,
         })
@@ -193,7 +260,14 @@ impl Context<'_> {
             attempts += 1;
             self.clock.sleep(RETRY_INTERVAL).await;
         }
-        Ok(ReadyRuntime { cri, local_images: None, endpoints: None, parts: Vec::new(), _locks: vec![lock] })
+        Ok(ReadyRuntime {
+            cri,
+            local_images: None,
+            endpoints: None,
+            unsynced_dir: None,
+            parts: Vec::new(),
+            _locks: vec![lock],
+        })
     }
 
     /// The built-in pod network, service proxy and DNS. `program` becomes the CNI plug-in.
@@ -215,9 +289,13 @@ impl Context<'_> {
             dns = Some(bound);
             let settings = keelson_dns::Options {
                 domain: options.cluster_domain.clone(),
-                upstreams: upstreams(options),
+                upstreams: upstreams::read(options),
             };
             let server = keelson_dns::Server::new(informers, Arc::clone(clock), settings);
+            server.set_address(*address);
+            parts.push(
+                upstreams::follow(Options::clone(options), Arc::clone(&server), Arc::clone(clock)).boxed(),
+            );
             parts.push(Arc::clone(&server).serve(udp, tcp).boxed());
             let node_ip = options.node_ips.iter().find(|own| own.is_ipv4() == address.is_ipv4());
             match node_ip.map(|own| keelson_network::bind_dns_endpoint(*own).and_then(register)) {
@@ -254,7 +332,7 @@ impl Context<'_> {
     }
 
     /// Creates the cgroups above the pods', with the runtime's driver.
-    async fn cgroups(&self, cri: &keelson_cri::Client, capacity: &Resources) -> Result<Cgroups, Error> {
+    async fn cgroups(&self, cri: &keelson_cri::Client, of_pods: &Resources) -> Result<Cgroups, Error> {
         let answer = cri.runtime_config(v1::RuntimeConfigRequest::default()).await;
         let of_runtime =
             answer.ok().and_then(|answer| answer.linux).map(|linux| match linux.cgroup_driver() {
@@ -266,13 +344,17 @@ impl Context<'_> {
             .map_err(|problem| Error::new(problem, "drop --cgroup-driver: the runtime's is used then"))?;
         let root = self.options.cgroup_root.clone();
         let problem = format!("cannot create the cgroup kubepods below {root}");
-        let limits = Limits {
-            cpu_shares: Some(keelson_podconfig::cpu_shares(signed(capacity.cpus) * 1000)),
-            memory: Some(signed(capacity.memory_bytes)),
-            ..Limits::default()
+        let create = || {
+            // Another root is the operator's to weigh.
+            let is_own = root == DEFAULT_CGROUP_ROOT;
+            let cgroups =
+                Cgroups::new(keelson_cgroups::Options { mount: CGROUP_MOUNT.into(), root, driver })?;
+            if is_own {
+                cgroups.weigh_root(of_pods.cpu_shares())?;
+            }
+            reserved::cap_pods(&cgroups, of_pods).map(|_| cgroups)
         };
-        let cgroups = Cgroups::new(keelson_cgroups::Options { mount: CGROUP_MOUNT.into(), root, driver });
-        cgroups.and_then(|cgroups| cgroups.start(&limits).map(|()| cgroups)).map_err(|error| {
+        create().map_err(|error| {
             let remedy =
                 format!("check --cgroup-root and --cgroup-driver, and that {CGROUP_MOUNT} is writable");
             Error::new(format!("{problem}: {error}"), remedy)
@@ -280,9 +362,15 @@ impl Context<'_> {
     }
 
     /// The executor of the pod machines' actions.
-    fn pods(&self, runtime: &ReadyRuntime, cgroups: &Arc<Cgroups>, capacity: &Resources) -> Arc<KubeRuntime> {
+    fn pods(
+        &self,
+        runtime: &ReadyRuntime,
+        cgroups: &Arc<Cgroups>,
+        capacity: &Resources,
+        allocatable: &Resources,
+    ) -> Arc<KubeRuntime> {
         let Context { options, clock, client, informers } = self;
-        let (allocatable, cgroup_v2) = (capacity.allocatable(), cgroups.version() == Version::V2);
+        let cgroup_v2 = cgroups.version() == Version::V2;
         let node = keelson_podconfig::Node {
             root_dir: options.root_dir.clone(),
             pod_logs_dir: options.pod_logs_dir.clone(),
@@ -291,7 +379,7 @@ impl Context<'_> {
             cluster_dns: texts(&options.cluster_dns),
             memory_capacity_bytes: signed(capacity.memory_bytes),
             allocatable: keelson_podconfig::Allocatable {
-                cpu_milli: signed(allocatable.cpus) * 1000,
+                cpu_milli: signed(allocatable.cpu_milli),
                 memory_bytes: signed(allocatable.memory_bytes),
                 ephemeral_storage_bytes: signed(allocatable.storage_bytes),
             },
@@ -313,6 +401,7 @@ impl Context<'_> {
             home: std::env::var_os("HOME").map(PathBuf::from),
             pod_pids_limit: options.pod_pids_max,
             image_gc: ImageGc { high_percent, low_percent },
+            unsynced_dir: runtime.unsynced_dir.clone(),
         };
         let volumes =
             keelson_volumes::Options { root: options.root_dir.clone(), node_name: options.node_name.clone() };
@@ -438,14 +527,14 @@ fn share(folder: &Path) -> Result<(), Error> {
     keelson_volumes::make_shared(folder).map_err(Error::io("make a shared mount of", folder))
 }
 
-fn describe(options: &Options, capacity: &Resources) -> NodeDescription {
+fn describe(options: &Options, capacity: &Resources, allocatable: &Resources) -> NodeDescription {
     NodeDescription {
         name: options.node_name.clone(),
         addresses: options.node_ips.clone(),
         labels: options.labels.clone(),
         taints: options.taints.clone(),
         capacity: capacity.quantities(),
-        allocatable: capacity.allocatable().quantities(),
+        allocatable: allocatable.quantities(),
         node_info: machine::node_info(),
         port: options.port,
         declared_features: vec!["ExtendWebSocketsToKubelet".to_owned()],
@@ -453,56 +542,6 @@ fn describe(options: &Options, capacity: &Resources) -> NodeDescription {
         has_apparmor: machine::has_apparmor(),
         ..NodeDescription::default()
     }
-}
-
-/// The settings as the KubeletConfiguration of `/configz`.
-fn configuration(
-    options: &Options,
-    cri: &keelson_cri::Client,
-    driver: Driver,
-    client_ca: Option<&Path>,
-) -> Value {
-    json!({
-        "apiVersion": "kubelet.config.k8s.io/v1beta1",
-        "kind": "KubeletConfiguration",
-        "address": options.address,
-        "port": options.port,
-        "healthzPort": options.healthz_port,
-        "authentication": {
-            "anonymous": { "enabled": false },
-            "webhook": { "enabled": true },
-            "x509": { "clientCAFile": client_ca.unwrap_or(Path::new("")).to_string_lossy() },
-        },
-        "authorization": { "mode": "Webhook" },
-        "containerRuntimeEndpoint": format!("unix://{}", cri.socket().display()),
-        "cgroupDriver": driver.to_string(),
-        "cgroupRoot": options.cgroup_root,
-        "clusterDNS": options.cluster_dns,
-        "clusterDomain": options.cluster_domain,
-        "resolvConf": options.resolv_conf.as_deref().unwrap_or(Path::new("")).to_string_lossy(),
-        "maxPods": options.pods_max,
-        "podPidsLimit": options.pod_pids_max.unwrap_or(-1),
-        "podLogsDir": options.pod_logs_dir.to_string_lossy(),
-        "containerLogMaxSize": machine::binary(options.log_bytes_max),
-        "containerLogMaxFiles": options.log_files_max,
-        "imageGCHighThresholdPercent": options.image_gc_percent.0,
-        "imageGCLowThresholdPercent": options.image_gc_percent.1,
-        "allowedUnsafeSysctls": options.allowed_unsafe_sysctls,
-        "singleProcessOOMKill": options.single_process_oom_kill,
-        "seccompDefault": options.seccomp_default,
-    })
-}
-
-/// The node's own DNS servers, for names outside the cluster.
-fn upstreams(options: &Options) -> Vec<SocketAddr> {
-    let text = options.resolv_conf.as_ref().and_then(|path| fs::read(path).ok()).unwrap_or_default();
-    let servers = ResolvConf::parse(&text).map(|read| read.servers).unwrap_or_default();
-    let addresses = servers.iter().filter_map(|server| server.parse::<IpAddr>().ok());
-    // The cluster's own address would be a loop.
-    addresses
-        .filter(|address| !options.cluster_dns.contains(address))
-        .map(|address| (address, DNS_PORT).into())
-        .collect()
 }
 
 /// Tells the runtime the node's pod CIDRs, from which a foreign one may fill its CNI template; never returns.

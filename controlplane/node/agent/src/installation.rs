@@ -7,6 +7,7 @@
 //! | `containerd` | configuration, log, `certs.d`, and images and snapshots in `root` |
 //! | `cni`, `network` | the plug-in's links and configuration; addresses in use |
 //! | `pods`, `logs`, `pki` | the kubelet's folders |
+//! | `reserve` | disk space for an eviction on a full disk |
 //!
 //! # Invariants
 //! - The record is written before anything that it locates is made, so `keelson down` finds all of it.
@@ -17,7 +18,7 @@ use std::io;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
-use keelson_cgroups::Driver;
+use keelson_cgroups::{Cgroups, Driver};
 use serde::{Deserialize, Serialize};
 
 use crate::containerd::programs::Programs;
@@ -59,6 +60,7 @@ impl Installation {
             ));
         }
         files::claim(&options.root_dir, "--root-dir")?;
+        crate::meter::make_room(&options.root_dir);
         files::claim(&own.state_dir, "--state-dir")
     }
 
@@ -152,6 +154,16 @@ impl Installation {
 
     pub(crate) fn cgroup_driver(&self) -> Driver {
         if self.systemd_cgroup { Driver::Systemd } else { Driver::Cgroupfs }
+    }
+
+    pub(crate) fn cgroups(&self) -> io::Result<Cgroups> {
+        let (mount, root) = (crate::agent::CGROUP_MOUNT.into(), self.cgroup_root.clone());
+        Cgroups::new(keelson_cgroups::Options { mount, root, driver: self.cgroup_driver() })
+    }
+
+    /// The folder of the marks of unsynced images, which is on their file system.
+    pub(crate) fn unsynced_dir(&self) -> PathBuf {
+        self.containerd_file("root/keelson-unsynced")
     }
 
     /// containerd's socket.

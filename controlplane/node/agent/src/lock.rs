@@ -48,8 +48,8 @@ impl Lock {
             ));
         }
         attempt().map_err(io::Error::from).map_err(Error::io("lock", &path))?;
-        let written = file.set_len(0).and_then(|()| writeln!(file, "{}", std::process::id()));
-        written.map_err(Error::io("write", &path))?;
+        // A full disk must not keep the agent from making room.
+        drop(file.set_len(0).and_then(|()| writeln!(file, "{}", std::process::id())));
         Ok(Lock { _file: file })
     }
 }

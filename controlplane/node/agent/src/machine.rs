@@ -9,25 +9,27 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
+use keelson_node::core::eviction::{Signal, Thresholds, binary};
 use keelson_schema::special::quantity;
 use rustix::thread::CapabilitySet;
 use serde_json::{Value, json};
 
-use crate::Error;
+use crate::{Error, Reserved};
 
-/// The kubelet's default eviction thresholds, which are not allocatable: 100 MiB of memory and a tenth of the disk.
-const MEMORY_RESERVED_BYTES: u64 = 100 << 20;
-const STORAGE_RESERVED_DIVISOR: u64 = 10;
+/// The kubelet's: the kernel kills every container first.
+const OOM_SCORE_ADJ: &str = "-999";
 
 /// Amounts of a node's resources.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Resources {
-    pub(crate) cpus: u64,
+    pub(crate) cpu_milli: u64,
     pub(crate) memory_bytes: u64,
     pub(crate) storage_bytes: u64,
     /// The bytes in huge pages, by page size in bytes.
     pub(crate) huge_pages: BTreeMap<u64, u64>,
     pub(crate) pods: u32,
+    /// Processes and threads; 0 if unknown.
+    pub(crate) pids: u64,
 }
 
 impl Resources {
@@ -38,28 +40,61 @@ impl Resources {
         let disk = rustix::fs::statvfs(root_dir).map_err(std::io::Error::from);
         let disk = disk.map_err(Error::io("measure", root_dir))?;
         Ok(Resources {
-            cpus: count_cpus(&read(online)).ok_or_else(|| unreadable(online))?,
-            memory_bytes: total_memory(&read("/proc/meminfo")).ok_or_else(|| unreadable("/proc/meminfo"))?,
+            cpu_milli: 1000 * count_cpus(&read(online)).ok_or_else(|| unreadable(online))?,
+            memory_bytes: memory_bytes().ok_or_else(|| unreadable("/proc/meminfo"))?,
             storage_bytes: disk.f_blocks * disk.f_frsize,
             huge_pages: huge_pages(),
             pods,
+            pids: ["pid_max", "threads-max"]
+                .iter()
+                .filter_map(|name| read(format!("/proc/sys/kernel/{name}")).parse().ok())
+                .min()
+                .unwrap_or(0),
         })
     }
 
-    /// The part of this capacity that pods may request.
-    pub(crate) fn allocatable(&self) -> Resources {
-        let reserved = MEMORY_RESERVED_BYTES + self.huge_pages.values().sum::<u64>();
+    /// The rest after reservations: the limits of the cgroup `kubepods`.
+    pub(crate) fn without(&self, reservations: [&Reserved; 2]) -> Result<Resources, Error> {
+        let rest = |name: &str, capacity: u64| {
+            let reserved = reservations[0].get(name).saturating_add(reservations[1].get(name));
+            if reserved < capacity || capacity == 0 {
+                return Ok(capacity.saturating_sub(reserved));
+            }
+            let [reserved, capacity] = [reserved, capacity]
+                .map(|amount| if name == "cpu" { format!("{amount}m") } else { binary(amount) });
+            let problem = format!(
+                "--system-reserved and --kube-reserved take {name}={reserved}, and the machine has {capacity}"
+            );
+            Err(Error::new(problem, "reserve less"))
+        };
+        Ok(Resources {
+            cpu_milli: rest("cpu", self.cpu_milli)?,
+            memory_bytes: rest("memory", self.memory_bytes)?,
+            storage_bytes: rest("ephemeral-storage", self.storage_bytes)?,
+            pids: rest("pid", self.pids)?,
+            ..self.clone()
+        })
+    }
+
+    /// The part of that rest which pods may request: without huge pages, and the hard thresholds on the machine's `capacity`.
+    pub(crate) fn allocatable(&self, capacity: &Resources, thresholds: &Thresholds) -> Resources {
+        let hard = |signal, capacity| thresholds.hard.get(&signal).map_or(0, |amount| amount.of(capacity));
+        let memory_bytes = self.memory_bytes.saturating_sub(self.huge_pages.values().sum());
         Resources {
-            memory_bytes: self.memory_bytes.saturating_sub(reserved),
-            storage_bytes: self.storage_bytes - self.storage_bytes / STORAGE_RESERVED_DIVISOR,
+            memory_bytes: memory_bytes.saturating_sub(hard(Signal::Memory, capacity.memory_bytes)),
+            storage_bytes: self.storage_bytes.saturating_sub(hard(Signal::NodeFs, capacity.storage_bytes)),
             ..self.clone()
         }
+    }
+
+    pub(crate) fn cpu_shares(&self) -> u64 {
+        keelson_podconfig::cpu_shares(self.cpu_milli.cast_signed())
     }
 
     /// As the quantities of a Node's status.
     pub(crate) fn quantities(&self) -> BTreeMap<String, String> {
         let plain = [
-            ("cpu", self.cpus.to_string()),
+            ("cpu", canonical(format!("{}m", self.cpu_milli))),
             ("memory", binary(self.memory_bytes)),
             ("ephemeral-storage", binary(self.storage_bytes)),
             ("pods", canonical(self.pods.to_string())),
@@ -73,11 +108,6 @@ impl Resources {
     pub(crate) fn huge_page_sizes(&self) -> Vec<String> {
         self.huge_pages.keys().map(|page| binary(*page).replace('i', "B")).collect()
     }
-}
-
-/// A number of bytes as a quantity, with a binary suffix if it has one.
-pub(crate) fn binary(bytes: u64) -> String {
-    canonical(if bytes.is_multiple_of(1024) { format!("{}Ki", bytes / 1024) } else { bytes.to_string() })
 }
 
 fn canonical(text: String) -> String {
@@ -95,6 +125,15 @@ fn count_cpus(list: &str) -> Option<u64> {
         last.parse::<u64>().ok()?.checked_sub(first.parse().ok()?).map(|between| between + 1)
     };
     list.split(',').map(count).sum()
+}
+
+pub(crate) fn memory_bytes() -> Option<u64> {
+    total_memory(&read("/proc/meminfo"))
+}
+
+/// The number of the machine's processes and threads.
+pub(crate) fn tasks() -> Option<u64> {
+    read("/proc/loadavg").split([' ', '/']).nth(4)?.parse().ok()
 }
 
 fn total_memory(meminfo: &str) -> Option<u64> {
@@ -157,6 +196,14 @@ pub(crate) fn lowers_oom_score() -> bool {
     is_first_namespace && sets.is_ok_and(|sets| sets.effective.contains(CapabilitySet::SYS_RESOURCE))
 }
 
+/// Has the kernel kill every container before this process and its children, if the process may ask for that.
+///
+/// # Errors
+/// The kernel refuses all the same.
+pub fn lower_oom_score() -> std::io::Result<()> {
+    if lowers_oom_score() { fs::write("/proc/self/oom_score_adj", OOM_SCORE_ADJ) } else { Ok(()) }
+}
+
 /// The folders of the processors' thermal counters, which are masked in containers.
 pub(crate) fn thermal_throttle_paths() -> Vec<String> {
     let paths = (0..).map(|cpu| format!("/sys/devices/system/cpu/cpu{cpu}"));
@@ -185,19 +232,38 @@ mod tests {
     }
 
     #[test]
-    fn thresholds_and_huge_pages_are_not_allocatable() {
+    fn reservations_thresholds_and_huge_pages_are_not_allocatable() {
         let capacity = Resources {
-            cpus: 2,
+            cpu_milli: 2000,
+            pids: 1000,
             memory_bytes: 4 << 30,
             storage_bytes: 100 << 30,
             huge_pages: BTreeMap::from([(2 << 20, 24 << 20), (1 << 30, 0)]),
             pods: 110,
         };
         let expected = json!({
-            "cpu": "2", "memory": "3972Mi", "ephemeral-storage": "90Gi", "hugepages-2Mi": "24Mi", "hugepages-1Gi": "0",
+            "cpu": "1500m", "memory": "3000Mi", "ephemeral-storage": "90Gi", "hugepages-2Mi": "24Mi", "hugepages-1Gi": "0",
             "pods": "110",
         });
-        assert_eq!(json!(capacity.allocatable().quantities()), expected);
+        let reserved =
+            |text: &str| Reserved(text.split(',').map(|item| Reserved::parse_item(item).unwrap()).collect());
+        let (system, kube) = (reserved("cpu=0.5,memory=900Mi,pid=500"), reserved("memory=72Mi"));
+        let hard = [(Signal::Memory, "100Mi"), (Signal::NodeFs, "10%")]
+            .map(|(signal, text)| (signal, text.parse().unwrap()));
+        let thresholds = Thresholds { hard: hard.into(), ..Thresholds::default() };
+        assert_eq!(
+            json!(
+                capacity.without([&system, &kube]).unwrap().allocatable(&capacity, &thresholds).quantities()
+            ),
+            expected
+        );
+        assert!(
+            capacity
+                .without([&system, &system])
+                .unwrap_err()
+                .to_string()
+                .ends_with("pid=1k, and the machine has 1k")
+        );
         assert_eq!(capacity.huge_page_sizes(), ["2MB", "1GB"]);
     }
 }

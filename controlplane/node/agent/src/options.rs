@@ -7,10 +7,14 @@ use std::time::Duration;
 use keelson_cgroups::Driver;
 use serde_json::Value;
 
+use crate::{Reserved, Thresholds};
+
 /// The root directory with a containerd of the agent's own. `/var/lib/kubelet` may be a kubelet's.
 pub const DEFAULT_ROOT_DIR: &str = "/var/lib/keelson-agent";
 /// The folder of that containerd's socket and of all else that must not survive a reboot.
 pub const DEFAULT_STATE_DIR: &str = "/run/keelson-agent";
+/// The cgroup above `kubepods` with that containerd.
+pub const DEFAULT_CGROUP_ROOT: &str = "/keelson";
 
 /// The settings of one agent. All paths are absolute.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,6 +37,14 @@ pub struct Options {
     pub pod_pids_max: Option<i64>,
     /// `--image-gc-high-threshold` and `--image-gc-low-threshold`.
     pub image_gc_percent: (u8, u8),
+    /// `--system-reserved`.
+    pub system_reserved: Reserved,
+    /// `--kube-reserved`.
+    pub kube_reserved: Reserved,
+    /// The `--eviction-*` flags.
+    pub eviction: Thresholds,
+    /// `--shutdown-grace-period`; zero leaves the pods alone.
+    pub shutdown_grace_period: Duration,
     /// `--root-dir`.
     pub root_dir: PathBuf,
     /// `--pod-logs-dir`.

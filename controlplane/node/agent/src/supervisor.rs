@@ -22,9 +22,10 @@ use serde_json::json;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::{Child, Command};
 
+use crate::agent::SHUTDOWN_MARGIN;
 use crate::lock::{self, Lock};
 use crate::process::{self, RestartDelay};
-use crate::{Error, Installation, Options, RuntimeOptions, files};
+use crate::{Error, Installation, Options, RuntimeOptions, files, systemd};
 
 /// The supervisor's one message.
 pub const PREPARED: &[u8] = b"prepared\n";
@@ -124,7 +125,10 @@ pub async fn supervise(
         // The PID is still this child's: it has not been reaped.
         let _ = rustix::process::kill_process(pid, Signal::TERM);
         if process::within(clock, STOP_TIME, agent.wait()).await.is_none() {
-            drop(agent.kill().await);
+            if systemd::is_stopping().await {
+                process::within(clock, options.shutdown_grace_period + SHUTDOWN_MARGIN, agent.wait()).await;
+            }
+            process::within(clock, STOP_TIME, agent.kill()).await;
         }
     }
     outcome

@@ -13,7 +13,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future;
-use keelson_cgroups::Cgroups;
 use keelson_client::Clock;
 use keelson_cri::{Client, Status, v1};
 
@@ -22,7 +21,7 @@ use crate::error::{chain, need_root};
 use crate::images::pause::sha256;
 use crate::lock::{self, Lock};
 use crate::process::{self, Process};
-use crate::{Error, Installation, files};
+use crate::{Error, Installation, files, systemd};
 
 /// The time of the supervisor and the agent to end, and of containers after their stop signal.
 const PROCESS_GRACE: Duration = Duration::from_secs(10);
@@ -32,7 +31,7 @@ const RUNTIME_TIME: Duration = Duration::from_secs(60);
 /// Killed processes leave their cgroups within this time.
 const CGROUP_TIME: Duration = Duration::from_secs(20);
 /// The entries of the root directory that belong to pods or to one cluster.
-const OF_PODS: [&str; 5] = ["pods", "logs", "pki", "network", "cni"];
+const OF_PODS: [&str; 6] = ["reserve", "pods", "logs", "pki", "network", "cni"];
 
 /// The outcome of [`down`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,6 +62,12 @@ pub async fn down(root_dir: &Path, purge: bool, clock: Arc<dyn Clock>) -> Result
         ));
     }
     files::claim(root_dir, "--root-dir")?;
+    if let Some(unit) = unit_of(root_dir).await {
+        return Err(Error::new(
+            format!("the node is run by {unit}, which would start it again"),
+            format!("run systemctl disable --now {unit}, then this command again"),
+        ));
+    }
     let mut locks = Vec::new();
     for name in [lock::SUPERVISOR, lock::AGENT] {
         if let Some(holder) = lock::holder(root_dir, name).and_then(Process::open) {
@@ -90,6 +95,7 @@ pub async fn down(root_dir: &Path, purge: bool, clock: Arc<dyn Clock>) -> Result
     let cgroups = remove_cgroups(&installation, &*clock).await;
     let shims = installation.shims();
     future::join_all(shims.iter().map(|shim| shim.stop(&*clock, Duration::ZERO))).await;
+    installation.cgroups().iter().for_each(keelson_cgroups::Cgroups::remove_shelter);
     let sockets = shim_sockets(&installation).iter().try_for_each(|socket| files::remove(socket));
     let network = keelson_network::teardown(&installation.network_paths()).map_err(|error| {
         Error::new(format!("cannot remove the pod network: {}", chain(&error)), "run keelson down again")
@@ -102,6 +108,14 @@ pub async fn down(root_dir: &Path, purge: bool, clock: Arc<dyn Clock>) -> Result
         remove_claimed(root_dir)?;
     }
     Ok(Removed::Node { pods })
+}
+
+/// The unit of systemd that runs the agent of a root directory, and restarts it.
+pub async fn unit_of(root_dir: &Path) -> Option<String> {
+    systemd::restarting_unit(
+        [lock::SUPERVISOR, lock::AGENT].iter().find_map(|name| lock::holder(root_dir, name))?,
+    )
+    .await
 }
 
 /// Stops and removes all sandboxes with their containers; the number of pods.
@@ -134,12 +148,7 @@ async fn remove_cgroups(installation: &Installation, clock: &dyn Clock) -> Resul
     let root = &installation.cgroup_root;
     let failed =
         |error| Error::new(format!("cannot remove the cgroup {root}: {error}"), "run keelson down again");
-    let options = keelson_cgroups::Options {
-        mount: crate::agent::CGROUP_MOUNT.into(),
-        root: root.clone(),
-        driver: installation.cgroup_driver(),
-    };
-    let cgroups = Cgroups::new(options).map_err(failed)?;
+    let cgroups = installation.cgroups().map_err(failed)?;
     process::wait_until(clock, CGROUP_TIME, || cgroups.remove_all().is_ok()).await;
     cgroups.remove_all().map_err(failed)
 }

@@ -17,6 +17,9 @@ use crate::names::{Driver, Names, Qos, is_uid};
 use crate::systemd::Systemd;
 use crate::usage::Usage;
 
+/// The cgroup of the container runtime. It is no unit of systemd, whose shutdown would wait for the shims: they ignore SIGTERM.
+const SHELTER: &str = "/keelson-runtime";
+
 /// The place and driver of a node's cgroups.
 #[derive(Clone, Debug)]
 pub struct Options {
@@ -63,6 +66,11 @@ impl Cgroups {
         self.hierarchies.version
     }
 
+    /// Whether the controller `pids` is available.
+    pub fn counts_tasks(&self) -> bool {
+        self.hierarchies.has("pids")
+    }
+
     /// The driver of the options.
     pub fn driver(&self) -> Driver {
         self.names.driver
@@ -80,6 +88,24 @@ impl Cgroups {
         let least = Limits { cpu_shares: Some(SHARES_MIN), ..Limits::default() };
         self.ensure(applied, &self.names.class(Qos::BestEffort), &least)?;
         self.renew_burstable(applied)
+    }
+
+    /// Gives the root CPU shares. Those of the node level count only among its siblings, of which it has none below a root.
+    pub fn weigh_root(&self, cpu_shares: u64) -> io::Result<()> {
+        let root = self.names.root();
+        let limits = Limits { cpu_shares: Some(cpu_shares), ..Limits::read(&self.hierarchies, &root).0 };
+        self.ensure(&mut self.applied.lock(), &root, &limits)
+    }
+
+    /// Moves a process of the container runtime out of its service's cgroup, in which a restart of that service would kill it.
+    pub fn shelter(&self, pid: i32) -> io::Result<()> {
+        self.hierarchies.create(SHELTER)?;
+        self.hierarchies.enter(SHELTER, pid)
+    }
+
+    /// Removes the cgroup of [`Cgroups::shelter`], unless it has processes.
+    pub fn remove_shelter(&self) {
+        self.hierarchies.remove_if_empty(SHELTER);
     }
 
     /// A pod's cgroup, as CRI's `cgroup_parent`.

@@ -127,6 +127,12 @@ impl Hierarchies {
         Ok(())
     }
 
+    /// Moves a process into a cgroup.
+    pub(crate) fn enter(&self, cgroup: &str, pid: i32) -> io::Result<()> {
+        self.directories(cgroup)
+            .try_for_each(|directory| write(&directory.join("cgroup.procs"), &pid.to_string()))
+    }
+
     /// Removes a cgroup and all below it, and kills their processes.
     pub(crate) fn remove(&self, cgroup: &str) -> io::Result<()> {
         let attempt = || {

@@ -64,6 +64,8 @@ impl Systemd {
 
     fn call(&self, method: &[&str], arguments: &[String]) -> io::Result<()> {
         let output = Command::new(&self.busctl)
+            // It would report its exit in the name of the agent's unit.
+            .env_remove("NOTIFY_SOCKET")
             .args([
                 "call",
                 "org.freedesktop.systemd1",

@@ -67,6 +67,20 @@ impl Manager {
     }
 
     async fn free_space(&self) -> Result<(), Status> {
+        let excess = self.excess().await?;
+        let freed = self.remove_images(excess).await?;
+        if freed < excess {
+            tracing::warn!(
+                excess,
+                freed,
+                "the image file system is above its threshold, and all other images are in use"
+            );
+        }
+        Ok(())
+    }
+
+    /// Notes which images are in use, and removes others until `excess` bytes are freed; gives the freed bytes.
+    pub(crate) async fn remove_images(&self, excess: u64) -> Result<u64, Status> {
         let (mut images, containers) = (self.list_images().await?, self.containers(None).await?);
         let used: HashSet<&str> = containers
             .iter()
@@ -89,9 +103,8 @@ impl Manager {
             }
             images.sort_by_key(|image| last_used.get(&image.id).copied());
         }
-        let excess = self.excess().await?;
         if excess == 0 {
-            return Ok(());
+            return Ok(0);
         }
         let sandbox_image = self.sandbox_image().await?;
         let mut freed = 0;
@@ -114,14 +127,7 @@ impl Manager {
                 Err(error) => tracing::warn!(id = image.id, %error, "cannot remove an unused image"),
             }
         }
-        if freed < excess {
-            tracing::warn!(
-                excess,
-                freed,
-                "the image file system is above its threshold, and all other images are in use"
-            );
-        }
-        Ok(())
+        Ok(freed)
     }
 
     async fn list_images(&self) -> Result<Vec<v1::Image>, Status> {

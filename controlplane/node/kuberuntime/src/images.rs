@@ -22,6 +22,7 @@ use crate::files::blocking;
 use crate::manager::Manager;
 use crate::pod::{Halt, Job, field};
 use crate::pull_records::{self, PullRecords};
+use crate::unsynced::Unsynced;
 
 /// The longest time for which one pull keeps the others waiting.
 const TURN_MAX: Duration = Duration::from_secs(60);
@@ -173,6 +174,13 @@ impl Start<'_> {
 
         let turn = manager.images.turn.lock().await;
         let began = clock.uptime();
+        let unsynced = match &manager.options.unsynced_dir {
+            Some(folder) => Some((
+                self.inspect(spec).await?,
+                Unsynced::begin(folder, &**clock).await.map_err(unrecorded)?,
+            )),
+            None => None,
+        };
         let mut attempts = pin!(async {
             let mut errors = Vec::new();
             for (auth, keys) in candidates {
@@ -212,6 +220,11 @@ impl Start<'_> {
             .inspect(spec)
             .await?
             .unwrap_or_else(|| v1::Image { id: image_ref.clone(), ..Default::default() });
+        match unsynced {
+            Some((Some(before), mark)) if before.id == image.id => mark.cancel(),
+            Some((_, mark)) => mark.sync().await.map_err(unrecorded)?,
+            None => {}
+        }
         records.record(name, repository, &image.id, keys).await.map_err(unrecorded)?;
         Ok(Ok((image_ref, Pull { time, time_with_waiting, size: image.size })))
     }

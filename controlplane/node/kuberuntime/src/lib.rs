@@ -26,13 +26,16 @@ mod pod;
 mod pull_records;
 mod recovery;
 mod sandbox;
+mod shutdown;
 mod status;
 mod task_exits;
 #[cfg(test)]
 mod tests;
+mod unsynced;
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use keelson_client::{Client, Clock, Informers};
@@ -47,6 +50,7 @@ pub use image_gc::ImageGc;
 pub use images::LocalImages;
 use manager::Manager;
 use pleg::Source;
+pub use unsynced::Unsynced;
 
 /// The settings of a [`KubeRuntime`].
 pub struct Options {
@@ -62,6 +66,8 @@ pub struct Options {
     pub pod_pids_limit: Option<i64>,
     /// The thresholds of image garbage collection.
     pub image_gc: ImageGc,
+    /// The folder of the marks of [`Unsynced`]; none if the runtime's files are not the agent's to sync.
+    pub unsynced_dir: Option<PathBuf>,
 }
 
 /// The surroundings of a [`KubeRuntime`].
@@ -104,6 +110,30 @@ impl KubeRuntime {
         manager.spawn(Arc::clone(&manager).collect_containers());
         manager.spawn(Arc::clone(&manager).collect_images());
         Arc::new(KubeRuntime { manager })
+    }
+
+    /// Removes the containers of a pod that has terminated, with their logs.
+    ///
+    /// # Errors
+    /// The container runtime's; likewise below.
+    pub async fn remove_containers(&self, uid: &str) -> Result<(), keelson_cri::Status> {
+        for container in self.manager.containers(Some(uid)).await? {
+            self.manager.remove_container(&container.id).await?;
+        }
+        Ok(())
+    }
+
+    /// Removes all images that nothing uses, unless their collection is off.
+    pub async fn remove_images(&self) -> Result<(), keelson_cri::Status> {
+        match self.manager.options.image_gc.high_percent {
+            100 => Ok(()),
+            _ => self.manager.remove_images(u64::MAX).await.map(drop),
+        }
+    }
+
+    /// Stops all pods for a shutdown of the machine, each within its grace period and `grace_max`. No action may follow.
+    pub async fn shut_down(&self, grace_max: Duration) -> Result<(), keelson_cri::Status> {
+        self.manager.shut_down(grace_max).await
     }
 }
 

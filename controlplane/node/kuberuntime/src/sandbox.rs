@@ -21,7 +21,7 @@ use crate::calls::{RETRY, is_away, is_reserved, is_unanswered};
 use crate::cgroups;
 use crate::files::{self, blocking};
 use crate::manager::Manager;
-use crate::pod::{Halt, Job, Pod, Sandbox, VolumeState, container_specs, field};
+use crate::pod::{Halt, Job, Pod, Sandbox, VolumeState};
 use crate::status::{Inventory, addresses, sandbox_attempt};
 
 /// The longest delay between attempts to mount a volume, as the kubelet's.
@@ -47,9 +47,6 @@ impl Job<'_> {
         self.await_volumes().await?;
         let handler = self.runtime_handler(&spec).await?;
         let (sandbox, addresses) = self.create_sandbox(&spec, handler).await?;
-        if let Some(message) = unenforced_limits(&self.pod.object()) {
-            self.pod.warn(None, "UnsupportedField", message);
-        }
         self.pod.report(Report::SandboxRunning(addresses));
         self.pod.state.lock().sandbox = Some(Arc::new(sandbox));
         Ok(())
@@ -369,19 +366,4 @@ impl Manager {
             }),
         }
     }
-}
-
-/// A warning about the limits of a pod that the kubelet enforces by eviction, which this node lacks.
-fn unenforced_limits(object: &Value) -> Option<String> {
-    let is_limited = |volume: &&Value| {
-        field(&volume["emptyDir"], "medium").is_empty() && !volume["emptyDir"]["sizeLimit"].is_null()
-    };
-    let volumes = object["spec"]["volumes"].as_array().into_iter().flatten().filter(is_limited);
-    let volumes = volumes.map(|volume| format!("emptyDir.sizeLimit of volume {:?}", field(volume, "name")));
-    let containers = container_specs(object)
-        .filter(|spec| !spec["resources"]["limits"]["ephemeral-storage"].is_null())
-        .map(|spec| format!("limits.ephemeral-storage of container {:?}", field(spec, "name")));
-    let fields = volumes.chain(containers).collect::<Vec<_>>().join(", ");
-    let remedy = "an emptyDir with medium Memory has a hard limit";
-    (!fields.is_empty()).then(|| format!("Not enforced, as this node evicts no pods: {fields}; {remedy}"))
 }

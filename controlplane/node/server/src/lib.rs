@@ -32,6 +32,7 @@ mod streams;
 pub use logs::rotation::{Rotation, rotate_logs};
 pub use node::Node;
 pub use server::{Options, Ports, Server, StartError};
+pub use stats::disk_usage;
 
 #[cfg(test)]
 mod testkit;

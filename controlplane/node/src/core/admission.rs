@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use keelson_client::views::{
-    Container, ContainerPort, Node, NodeSelectorRequirement, NodeSelectorTerm, Pod, ResourceList, Taint,
-    Toleration,
+    Container, ContainerPort, Node, NodeSelectorRequirement, NodeSelectorTerm, Pod, ResourceList,
+    ResourceRequirements, Taint, Toleration,
 };
 
 use super::manifest::Manifest;
@@ -107,15 +107,24 @@ fn insufficient_resource(node: &Node, pod: &Pod, others: &[Arc<Pod>]) -> Option<
     })
 }
 
-/// A pod's effective requests: the sum of its containers and sidecars, or the peak during initialization.
-fn requests(pod: &Pod) -> Requests {
-    let of = |list: &ResourceList| -> Requests {
-        list.iter().map(|(name, amount)| (Arc::clone(name), amount)).collect()
-    };
+/// A pod's effective requests, with its overhead.
+pub(super) fn requests(pod: &Pod) -> Requests {
+    let mut sum = effective(pod, |resources| &resources.requests);
+    add(&mut sum, &amounts(&pod.spec.overhead));
+    sum
+}
+
+fn amounts(list: &ResourceList) -> Requests {
+    list.iter().map(|(name, amount)| (Arc::clone(name), amount)).collect()
+}
+
+/// A pod's requests or limits: the sum of its containers and sidecars, or the peak during initialization.
+pub(super) fn effective(pod: &Pod, list: fn(&ResourceRequirements) -> &ResourceList) -> Requests {
+    let of = |resources| amounts(list(resources));
     let (mut sum, mut sidecars, mut most) = (Requests::new(), Requests::new(), Requests::new());
-    pod.spec.containers.iter().for_each(|container| add(&mut sum, &of(&container.resources.requests)));
+    pod.spec.containers.iter().for_each(|container| add(&mut sum, &of(&container.resources)));
     for container in &pod.spec.init_containers {
-        let mut needed = of(&container.resources.requests);
+        let mut needed = of(&container.resources);
         if is_sidecar(container) {
             add(&mut sum, &needed);
             add(&mut sidecars, &needed);
@@ -126,8 +135,7 @@ fn requests(pod: &Pod) -> Requests {
         raise(&mut most, needed);
     }
     raise(&mut sum, most);
-    sum.extend(of(&pod.spec.resources.requests));
-    add(&mut sum, &of(&pod.spec.overhead));
+    sum.extend(of(&pod.spec.resources));
     sum
 }
 

@@ -6,13 +6,14 @@
 //!
 //! Source: k8s.io/kubernetes `pkg/kubelet/kubelet_node_status.go`, `pkg/kubelet/nodestatus/setters.go`, `pkg/kubelet/runtime.go`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
 use keelson_client::Timestamp;
 use serde_json::{Value, json};
 
+use super::eviction::Pressure;
 use super::node::{IMAGES_MAX, KUBELET_VERSION, conditions, keep_extended_resources, object};
 use crate::runtime::{NodeImage, RuntimeHandler, RuntimeStatus};
 
@@ -49,7 +50,7 @@ pub struct NodeDescription {
     pub has_apparmor: bool,
 }
 
-/// The state of the runtime, as the node reports it.
+/// The state of the runtime and the machine, as the node reports it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Health {
     /// The last answer.
@@ -58,6 +59,8 @@ pub struct Health {
     pub error: Option<String>,
     /// The largest images; none before the first list.
     pub images: Option<Vec<NodeImage>>,
+    /// The conditions of eviction that hold.
+    pub pressures: BTreeSet<Pressure>,
 }
 
 impl Health {
@@ -125,7 +128,8 @@ impl NodeDescription {
             let image = |image: &NodeImage| json!({ "names": image.names, "sizeBytes": image.size });
             status["images"] = images.iter().map(image).collect();
         }
-        status["conditions"] = conditions(&old["conditions"], health.unready().as_deref(), now).into();
+        status["conditions"] =
+            conditions(&old["conditions"], health.unready().as_deref(), &health.pressures, now).into();
         if let Some(fields) = status.as_object_mut() {
             fields
                 .retain(|_, value| !value.is_null() && value.as_array().is_none_or(|list| !list.is_empty()));

@@ -9,6 +9,7 @@ pub mod admission;
 mod backoff;
 pub mod container;
 pub mod description;
+pub mod eviction;
 pub mod isolation;
 pub mod manifest;
 pub mod node;

@@ -7,6 +7,7 @@
 //! Source: k8s.io/kubernetes `pkg/kubelet/kubelet_node_status.go`, `pkg/kubelet/nodestatus/setters.go`; k8s.io/component-helpers
 //! `apimachinery/lease`.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,6 +18,7 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use super::container::Image;
+use super::eviction::Pressure;
 
 /// How often a node looks whether it has changed, and renews its Lease.
 pub const PERIOD: Duration = Duration::from_secs(10);
@@ -44,13 +46,16 @@ pub struct NodeConfig {
     pub pods: u32,
 }
 
-/// The conditions of a healthy node: type, status, reason and message.
-const CONDITIONS: [[&str; 4]; 4] = [
-    ["MemoryPressure", "False", "KubeletHasSufficientMemory", "kubelet has sufficient memory available"],
-    ["DiskPressure", "False", "KubeletHasNoDiskPressure", "kubelet has no disk pressure"],
-    ["PIDPressure", "False", "KubeletHasSufficientPID", "kubelet has sufficient PID available"],
-    ["Ready", "True", "KubeletReady", "kubelet is posting ready status"],
-];
+/// The kubelet's conditions: type, status, reason and message. `unready` is the message of a node that is not Ready.
+fn own_conditions<'a>(unready: Option<&'a str>, pressures: &BTreeSet<Pressure>) -> [[&'a str; 4]; 4] {
+    let [memory, disk, pids] =
+        Pressure::ALL.map(|pressure| pressure.condition(pressures.contains(&pressure)));
+    let ready = match unready {
+        Some(message) => ["Ready", "False", "KubeletNotReady", message],
+        None => ["Ready", "True", "KubeletReady", "kubelet is posting ready status"],
+    };
+    [memory, disk, pids, ready]
+}
 
 impl NodeConfig {
     /// The object with which the node registers itself.
@@ -105,7 +110,7 @@ impl NodeConfig {
             let image = |(image, size): &(Arc<Image>, u64)| json!({ "names": [image.id, image.name], "sizeBytes": size });
             status["images"] = images.iter().take(IMAGES_MAX).map(image).collect();
         }
-        status["conditions"] = conditions(&old["conditions"], None, now).into();
+        status["conditions"] = conditions(&old["conditions"], None, &BTreeSet::new(), now).into();
         status
     }
 
@@ -156,21 +161,25 @@ pub(super) fn keep_extended_resources(old: &Value, status: &mut Value) {
 
 /// Whether a cached Node has the kubelet's conditions, and all its extended resources are allocatable.
 pub fn is_shown(node: &Node, is_ready: bool) -> bool {
-    let is_so = |[kind, status, ..]: &[&str; 4]| {
-        let status = if *kind == "Ready" && !is_ready { "False" } else { status };
-        node.condition(kind).map(Condition::status) == Some(status)
-    };
-    CONDITIONS.iter().all(is_so) && !node.status.has_unallocatable
+    is_shown_under(node, is_ready, &BTreeSet::new())
 }
 
-/// The kubelet's conditions, merged into the existing ones in place. `unready` is the message of a node that is not Ready.
-pub(super) fn conditions(old: &Value, unready: Option<&str>, now: Timestamp) -> Vec<Value> {
+/// The same for a node with pressures.
+pub fn is_shown_under(node: &Node, is_ready: bool, pressures: &BTreeSet<Pressure>) -> bool {
+    let is_so = |[kind, status, ..]: [&str; 4]| node.condition(kind).map(Condition::status) == Some(status);
+    own_conditions((!is_ready).then_some(""), pressures).into_iter().all(is_so)
+        && !node.status.has_unallocatable
+}
+
+/// The kubelet's conditions, merged into the existing ones in place.
+pub(super) fn conditions(
+    old: &Value,
+    unready: Option<&str>,
+    pressures: &BTreeSet<Pressure>,
+    now: Timestamp,
+) -> Vec<Value> {
     let mut all = old.as_array().cloned().unwrap_or_default();
-    for healthy in CONDITIONS {
-        let [kind, status, reason, message] = match (healthy[0], unready) {
-            ("Ready", Some(message)) => ["Ready", "False", "KubeletNotReady", message],
-            _ => healthy,
-        };
+    for [kind, status, reason, message] in own_conditions(unready, pressures) {
         let at = all.iter().position(|held| held["type"] == kind);
         let since = at.map(|at| &all[at]).filter(|held| held["status"] == status);
         let condition = json!({

@@ -66,18 +66,21 @@ pub(super) enum Stage {
     /// Its containers run as it says.
     Active,
     /// They are being stopped, until a time at most: it is deleted, it is done, or its node makes it fail.
-    Terminating { until: Timestamp, failure: Option<Failure> },
+    Terminating { until: Timestamp, failure: Option<Box<Failure>> },
     /// Nothing of it runs any more, and nothing will.
-    Terminated { failure: Option<Failure> },
+    Terminated { failure: Option<Box<Failure>> },
     /// It has never run here.
     Rejected(Box<Rejection>),
 }
 
-/// Why a node makes a pod fail: reason and message.
-pub(super) type Failure = (&'static str, &'static str);
-
-const DEADLINE_EXCEEDED: Failure =
-    ("DeadlineExceeded", "Pod was active on the node longer than the specified deadline");
+/// Why a node makes a pod fail.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Failure {
+    pub reason: &'static str,
+    pub message: String,
+    /// Whether the cause is the node's and not the pod's, so that a Job may retry for free.
+    pub is_disruption: bool,
+}
 
 #[derive(Debug, Default, PartialEq)]
 pub struct SyncResult {
@@ -235,23 +238,64 @@ impl Pod {
                 result.resync_at(deadline);
                 return self.start(pod, now, result);
             }
-            let failure = is_late.then_some(DEADLINE_EXCEEDED);
-            if let Some((reason, message)) = failure {
-                result.about_pod(false, reason, message.to_owned());
+            let failure = is_late.then(|| Failure {
+                reason: "DeadlineExceeded",
+                message: "Pod was active on the node longer than the specified deadline".to_owned(),
+                is_disruption: false,
+            });
+            if let Some(Failure { reason, message, .. }) = &failure {
+                result.about_pod(false, reason, message.clone());
             }
-            self.stage = Stage::Terminating { until: now + pod.grace_period(), failure };
-            for (at, container) in pod.containers().enumerate() {
-                let Some(running) = self.containers[at].running_mut() else { continue };
-                result.normal(at, "Killing", format!("Stopping container {}", container.name));
-                // The pod's grace period may be shorter than that of a probe.
-                running.is_stopping &= running.fault == Some(Fault::Definition);
-                if pod.is_sidecar(at) && container.lifecycle.pre_stop.is_some() {
-                    let (id, grace_period) = (running.id, pod.grace_period());
-                    result.actions.push(Action::RunPreStopHook { at, id, grace_period });
-                }
-            }
+            self.terminate(pod, failure, pod.grace_period(), now, result);
         }
         self.stop(pod, now, result);
+    }
+
+    /// Makes the pod fail within a grace period, from the next sync on. One that is terminating only gets less time.
+    pub fn evict(
+        &mut self,
+        pod: &Manifest,
+        failure: Failure,
+        grace_period: Duration,
+        now: Timestamp,
+    ) -> SyncResult {
+        let (mut result, grace_period) = (SyncResult::default(), grace_period.min(pod.grace_period()));
+        match &mut self.stage {
+            Stage::Accepted | Stage::Active => {
+                result.about_pod(true, failure.reason, failure.message.clone());
+                self.terminate(pod, Some(failure), grace_period, now, &mut result);
+            }
+            Stage::Terminating { until, .. } if now + grace_period < *until => {
+                *until = now + grace_period;
+                self.containers
+                    .iter_mut()
+                    .filter_map(Container::running_mut)
+                    .for_each(|running| running.is_stopping = false);
+            }
+            _ => {}
+        }
+        result
+    }
+
+    fn terminate(
+        &mut self,
+        pod: &Manifest,
+        failure: Option<Failure>,
+        grace_period: Duration,
+        now: Timestamp,
+        result: &mut SyncResult,
+    ) {
+        self.stage = Stage::Terminating { until: now + grace_period, failure: failure.map(Box::new) };
+        for (at, (container, held)) in pod.containers().zip(&mut self.containers).enumerate() {
+            let Some(running) = held.running_mut() else { continue };
+            result.normal(at, "Killing", format!("Stopping container {}", container.name));
+            // The grace period may be shorter than that of the stop under way.
+            running.is_stopping &=
+                running.fault == Some(Fault::Definition) && grace_period == pod.grace_period();
+            if pod.is_sidecar(at) && container.lifecycle.pre_stop.is_some() {
+                result.actions.push(Action::RunPreStopHook { at, id: running.id, grace_period });
+            }
+        }
     }
 
     /// Whether nothing is left to run: all is done, a container failed that has to succeed first, or the only sandbox is dead.
@@ -456,7 +500,7 @@ impl Pod {
         if let Some(asked) = pod.metadata.deletion_timestamp.filter(|_| is_shorter) {
             *until = asked;
         }
-        let (grace_period, failure) = (until.since(now).max(GRACE_PERIOD_MIN), *failure);
+        let (grace_period, failure) = (until.since(now).max(GRACE_PERIOD_MIN), failure.clone());
         let running: Vec<usize> =
             (0..self.containers.len()).filter(|at| self.containers[*at].running().is_some()).collect();
         let mut stopped: Vec<usize> = running.iter().copied().filter(|at| !pod.is_sidecar(*at)).collect();

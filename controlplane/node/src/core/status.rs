@@ -33,6 +33,8 @@ const OWN_CONDITIONS: [&str; 8] = [
     "PodResizePending",
     "AllContainersRestarting",
 ];
+/// The reason by which the condition `DisruptionTarget` is the agent's.
+const DISRUPTION_REASON: &str = "TerminationByKubelet";
 /// Fields of a status that are not the agent's.
 const OTHERS_FIELDS: [&str; 3] =
     ["resourceClaimStatuses", "extendedResourceClaimStatus", "nodeAllocatableResourceClaimStatuses"];
@@ -108,8 +110,10 @@ impl Pod {
             "conditions": view.conditions(outcome),
             "startTime": old.get("startTime").cloned().unwrap_or_else(|| json!(self.started_at)),
         });
-        let reason = match self.stage {
-            Stage::Terminated { failure: Some((reason, message)) } => Some((json!(reason), json!(message))),
+        let reason = match &self.stage {
+            Stage::Terminated { failure: Some(failure) } => {
+                Some((json!(failure.reason), json!(failure.message)))
+            }
             _ if old["phase"] == phase => Some((old["reason"].clone(), old["message"].clone())),
             _ => None,
         };
@@ -159,6 +163,7 @@ fn complete(mut status: Value, pod: &Manifest, old: &Value) -> Value {
 
 fn is_own(condition: &Value) -> bool {
     condition["type"].as_str().is_some_and(|kind| OWN_CONDITIONS.contains(&kind))
+        || condition["reason"] == DISRUPTION_REASON
 }
 
 fn others_conditions(old: &Value) -> Vec<Value> {
@@ -166,12 +171,18 @@ fn others_conditions(old: &Value) -> Vec<Value> {
     conditions.filter(|condition| !is_own(condition)).cloned().collect()
 }
 
+/// The conditions of other writers, then the agent's. Both may write `DisruptionTarget`.
+fn joined(mut others: Vec<Value>, own: Vec<Value>) -> Vec<Value> {
+    others.retain(|other| own.iter().all(|held| held["type"] != other["type"]));
+    others.extend(own);
+    others
+}
+
 /// A status of the node with the parts of other writers as the API has them now. Source: `mergePodStatus`.
 pub fn merged(own: &Value, api: &Value) -> Value {
     let mut status = own.clone();
-    let mut conditions = others_conditions(api);
-    conditions
-        .extend(own["conditions"].as_array().into_iter().flatten().filter(|held| is_own(held)).cloned());
+    let conditions = own["conditions"].as_array().into_iter().flatten().filter(|held| is_own(held));
+    let conditions = joined(others_conditions(api), conditions.cloned().collect());
     status["conditions"] = if conditions.is_empty() { Value::Null } else { conditions.into() };
     let outcome = ["phase", "reason", "message"].into_iter().filter(|_| is_final(api));
     for field in OTHERS_FIELDS.into_iter().chain(outcome) {
@@ -396,7 +407,13 @@ impl<'a> StatusBuilder<'a> {
                 "This node does not resize pods in place; create the pod again with the new resources";
             self.condition("PodResizePending", "True", "Infeasible", message)
         });
-        others.into_iter().chain(resize).chain(own).collect()
+        let disruption = match &self.machine.stage {
+            Stage::Terminated { failure: Some(failure) } if failure.is_disruption => {
+                Some(self.condition("DisruptionTarget", "True", DISRUPTION_REASON, &failure.message))
+            }
+            _ => None,
+        };
+        joined(others, disruption.into_iter().chain(resize).chain(own).collect())
     }
 
     fn condition(&self, kind: &str, status: &str, reason: &str, message: &str) -> Value {

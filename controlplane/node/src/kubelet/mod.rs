@@ -7,6 +7,7 @@
 //! - Each pod has futures of its own, so one that hangs delays no other.
 //! - Deadlines go by [`Clock::uptime`], so a step of the wall clock fires nothing.
 
+mod eviction;
 mod node;
 mod pods;
 mod status;
@@ -28,6 +29,7 @@ use crate::agent::AGENT;
 use crate::agent::events::{Events, NewEvent};
 use crate::core::description::{Health, NodeDescription};
 use crate::runtime::RealRuntime;
+pub use eviction::Meter;
 use pods::Entry;
 
 /// The time limit of a request to the API, or of a question about the runtime's health.

@@ -14,7 +14,8 @@ use serde_json::{Value, json};
 use super::{Failures, Kubelet, TIMEOUT};
 use crate::agent::nodes::{Registration, changed_labels, renew};
 use crate::core::description::{Health, RUNTIME_TOLERANCE};
-use crate::core::node::{PERIOD, REPORT_PERIOD, is_shown};
+use crate::core::eviction::Pressure;
+use crate::core::node::{PERIOD, REPORT_PERIOD, is_shown_under};
 use crate::core::patch;
 
 /// The time between checks of the runtime.
@@ -57,7 +58,7 @@ impl Kubelet {
         }
     }
 
-    fn change_health(&self, change: impl FnOnce(&mut Health)) {
+    pub(super) fn change_health(&self, change: impl FnOnce(&mut Health)) {
         let mut health = self.health.lock();
         let before = health.clone();
         change(&mut health);
@@ -90,7 +91,9 @@ impl Kubelet {
                 (None, _) => Some(now),
                 // A deleted Node is not registered again until its agent restarts.
                 (Some(_), None) => None,
-                (Some((shown, at)), Some(node)) if *shown == health && is_shown(node, is_ready) => {
+                (Some((shown, at)), Some(node))
+                    if *shown == health && is_shown_under(node, is_ready, &health.pressures) =>
+                {
                     Some(*at + if self.has_own_addresses(node) { REPORT_PERIOD } else { PERIOD })
                 }
                 (Some((_, at)), Some(_)) => Some(*at + REPORT_PAUSE),
@@ -159,10 +162,19 @@ impl Kubelet {
         if let Some(id) = boot.as_str().filter(|_| before.is_string() && before != "" && before != boot) {
             record(EventType::Warning, "Rebooted", format!("Node {name} has been rebooted, boot id: {id}"));
         }
-        let mut conditions = old["conditions"].as_array().into_iter().flatten();
-        let was_ready =
-            conditions.any(|condition| condition["type"] == "Ready" && condition["status"] == "True");
-        let reason = match (was_ready, health.unready()) {
+        let held = |kind: &str| {
+            let mut conditions = old["conditions"].as_array().into_iter().flatten();
+            conditions.any(|condition| condition["type"] == kind && condition["status"] == "True")
+        };
+        for pressure in Pressure::ALL {
+            let holds = health.pressures.contains(&pressure);
+            let [kind, _, reason, _] = pressure.condition(holds);
+            if held(kind) != holds {
+                let reason = reason.replace("Kubelet", "Node");
+                record(EventType::Normal, &reason, format!("Node {name} status is now: {reason}"));
+            }
+        }
+        let reason = match (held("Ready"), health.unready()) {
             (false, None) => "NodeReady",
             (true, Some(cause)) => {
                 tracing::warn!(node = name, cause, "the node is not ready");

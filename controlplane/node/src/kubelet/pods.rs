@@ -18,8 +18,9 @@ use tokio::sync::Notify;
 
 use super::Kubelet;
 use crate::core::admission::{Rejection, admit, has_host_ports};
-use crate::core::isolation;
 use crate::core::manifest::Manifest;
+use crate::core::pod::Failure;
+use crate::core::{eviction, isolation};
 use crate::runtime::{FoundPod, Report, Reports};
 
 /// The annotation of a static pod's copy in the API, which is not to be run.
@@ -51,6 +52,8 @@ pub(super) struct State {
     pub(super) unsent: VecDeque<Arc<Value>>,
     pub(super) inbox: Vec<Report>,
     pub(super) claim: Claim,
+    /// An eviction that the worker has yet to begin, with its grace period.
+    pub(super) eviction: Option<(Failure, Duration)>,
     /// It has terminated, and its volumes and cgroup are gone.
     pub(super) is_released: bool,
 }
@@ -76,6 +79,11 @@ pub(super) enum Verdict {
 }
 
 impl State {
+    /// Whether only its removal from the API is left.
+    pub(super) fn is_over(&self) -> bool {
+        self.is_released && self.view.metadata.is_deleting()
+    }
+
     /// The object with its newest status, while the API has it.
     pub(super) fn current(&self) -> Option<Value> {
         let mut object = Value::clone(self.object.as_ref().filter(|_| !self.is_gone)?);
@@ -102,6 +110,7 @@ impl Entry {
             unsent: VecDeque::new(),
             inbox: Vec::new(),
             claim,
+            eviction: None,
             is_released: false,
         };
         Entry { uid, key, state: Mutex::new(state), wake_worker: Notify::new(), wake_writer: Notify::new() }
@@ -214,6 +223,9 @@ impl Kubelet {
             }
         }
         let view = Arc::clone(&entry.state.lock().view);
+        if let Err(rejection) = eviction::admit(&self.health.lock().pressures, &view, object) {
+            return Verdict::Rejected(rejection);
+        }
         match admit(&node, pod, &view, &all) {
             Ok(()) if has_host_ports(&view) && *self.orphans.lock() > 0 => Verdict::Delayed(None),
             Ok(()) => {

@@ -98,7 +98,7 @@ impl Writer<'_> {
         if let Some(status) = state.unsent.pop_front() {
             return Step::Patch(status);
         }
-        if state.is_released && state.view.metadata.is_deleting() && !self.is_deleted {
+        if state.is_over() && !self.is_deleted {
             return Step::Delete;
         }
         let is_due = self.reconcile_at.take_if(|at| *at <= self.kubelet.clock.uptime()).is_some();
@@ -138,7 +138,16 @@ impl Writer<'_> {
         let status = merged(own, &old);
         if let Some(patch) = patch::between(&old, &status) {
             let patch = json!({ "metadata": { "uid": self.entry.uid }, "status": patch });
-            self.kubelet.client.patch(&format!("{}/status", self.path), &patch).await?;
+            match self.kubelet.client.patch(&format!("{}/status", self.path), &patch).await {
+                // A full store takes no status, but the deletion that makes room in it.
+                Err(error)
+                    if error.message.ends_with("database space exceeded")
+                        && self.entry.state.lock().is_over() =>
+                {
+                    return self.delete().await;
+                }
+                patched => drop(patched?),
+            }
             self.entry.state.lock().api_status = status;
         }
         self.reconcile_at = None;

@@ -180,6 +180,12 @@ impl Worker<'_> {
             }
             let is_probed = reports.iter().any(|report| matches!(report, Report::Probed { .. }));
             let (now, was_terminating) = (self.now(), machine.is_terminating());
+            let eviction = self.entry.state.lock().eviction.take();
+            if let Some((failure, grace_period)) = eviction {
+                let begun = machine.evict(&self.pod, failure, grace_period, now);
+                begun.actions.into_iter().for_each(|action| self.begin(&machine, action));
+                begun.events.into_iter().for_each(|event| self.record(event));
+            }
             let result = machine.sync(&self.pod, reports, now);
             let begins_start =
                 result.actions.iter().any(|action| matches!(action, Action::StartContainer { .. }));

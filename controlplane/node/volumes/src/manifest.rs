@@ -24,6 +24,8 @@ pub(crate) struct Metadata {
     pub(crate) name: String,
     pub(crate) namespace: String,
     pub(crate) uid: String,
+    #[serde(rename = "deletionTimestamp")]
+    pub(crate) deletion_timestamp: Option<String>,
 }
 
 #[derive(Debug, Default, PartialEq, Deserialize)]

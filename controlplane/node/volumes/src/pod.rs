@@ -32,6 +32,8 @@ use crate::volumes::Node;
 
 /// Added to the count of failures, so that the first retry of an update comes after about a second.
 const BACKOFF_OFFSET: u32 = 8;
+/// Failed updates before a warning: some seconds, in which the node learns of a pod's deletion or the API server restarts.
+const FAILURES_UNTOLD: u32 = 4;
 
 /// The inputs of a pod's volumes that come from its object.
 #[derive(Debug, Default, PartialEq)]
@@ -173,7 +175,7 @@ impl Pod {
                 },
             }
             let state = &mut *self.state.lock().await;
-            let is_updated = self.update_all(&node, state, failures == 0).await;
+            let is_updated = self.update_all(&node, state, failures == FAILURES_UNTOLD).await;
             failures = if is_updated { 0 } else { failures.saturating_add(1) };
             let retry = (!is_updated).then(|| backoff::delay(failures.saturating_add(BACKOFF_OFFSET), clock));
             let now = clock.now();
@@ -197,7 +199,8 @@ impl Pod {
                 && let Err(error) = self.project(node, state, &volume.name, projected).await
             {
                 is_updated = false;
-                if warns {
+                // A pod that is being deleted loses its objects and its right to them.
+                if warns && wanted.manifest.metadata.deletion_timestamp.is_none() {
                     let (namespace, pod) =
                         (&wanted.manifest.metadata.namespace, &wanted.manifest.metadata.name);
                     tracing::warn!(

@@ -52,6 +52,7 @@ fn whatever_fails_the_cluster_becomes_what_was_asked_for() {
 }
 
 #[test]
+#[ignore = "stage thousand-nodes"]
 fn so_does_a_cluster_of_a_thousand_nodes() {
     holds(nodes(1000), ACTIONS / 3, &seeds("1"), "thousand");
 }
@@ -80,7 +81,7 @@ fn holds(nodes: u32, actions: u32, seeds: &[u64], test: &str) {
             Ok(history) => println!("seed {seed} holds {}", summary(&history)),
             Err(why) => {
                 let again = format!(
-                    "{NODES}={nodes} {SEEDS}={seed} cargo test --workspace --profile checked --test orchestration {test}"
+                    "{NODES}={nodes} {SEEDS}={seed} cargo test --workspace --profile checked --test orchestration -- --include-ignored {test}"
                 );
                 println!("seed {seed}: {why}\n{again}");
                 failed.push(format!("seed {seed}: {why}\n{again}"));

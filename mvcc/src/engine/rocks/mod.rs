@@ -42,6 +42,7 @@ pub struct RocksEngine {
     buffer: Arc<Buffer>,
     root: PathBuf,
     shared: options::Shared,
+    await_room: Option<Arc<dyn Fn(u64) + Send + Sync>>,
 }
 
 pub(crate) fn failed(action: &'static str) -> impl FnOnce(rocksdb::Error) -> EngineError {
@@ -67,7 +68,13 @@ impl RocksEngine {
     fn on(db: Db, root: &Path, shared: options::Shared) -> Self {
         let db = Arc::new(db);
         let buffer = Arc::new(Buffer::new(db.clone(), shared.buffer_bytes()));
-        RocksEngine { db, buffer, root: root.to_owned(), shared }
+        RocksEngine { db, buffer, root: root.to_owned(), shared, await_room: None }
+    }
+
+    /// Has each flush call `await_room` with the bytes that it may write. A flush that fails is final, and one that waits loses nothing.
+    #[must_use]
+    pub fn awaiting_room(self, await_room: impl Fn(u64) + Send + Sync + 'static) -> Self {
+        RocksEngine { await_room: Some(Arc::new(await_room)), ..self }
     }
 
     /// A figure RocksDB keeps, summed over the families; for metrics and tests.
@@ -148,6 +155,9 @@ impl KvEngine for RocksEngine {
 
     fn flush(&self) -> Result<(), EngineError> {
         self.buffer.drain()?;
+        if let Some(await_room) = &self.await_room {
+            await_room(self.db.property("rocksdb.cur-size-all-mem-tables"));
+        }
         self.db.flush()
     }
 

@@ -313,7 +313,8 @@ impl Cluster {
         });
     }
 
-    fn agent(&self) -> Command {
+    /// The agent's command, without the test's flags.
+    pub(crate) fn agent(&self) -> Command {
         let mut command = keelson();
         command.arg("agent");
         match self.layout {

@@ -56,7 +56,12 @@ impl Call<'_> {
         after: u64,
         extras: &TxnExtras,
     ) -> Result<Outcome, StatusError> {
-        self.commit(Write { key: key.to_owned(), mod_revision: after, op: WriteOp::Delete }, extras).await
+        let delete = || Write { key: key.to_owned(), mod_revision: after, op: WriteOp::Delete };
+        match self.commit(delete(), extras).await {
+            // The extras of a removal release addresses and ports, which the repair loops do too.
+            Err(error) if lacks_space(&error) => self.commit(delete(), &TxnExtras::default()).await,
+            outcome => outcome,
+        }
     }
 
     async fn commit(&self, write: Write, extras: &TxnExtras) -> Result<Outcome, StatusError> {
@@ -77,4 +82,9 @@ impl Call<'_> {
         let current = current.swap_remove(0);
         Ok(if revision(&current) == after { Outcome::Retry } else { Outcome::Conflict(current) })
     }
+}
+
+/// Whether the store has refused a write under its alarm NOSPACE.
+pub(super) fn lacks_space(error: &StatusError) -> bool {
+    error.message.ends_with("mvcc: database space exceeded")
 }

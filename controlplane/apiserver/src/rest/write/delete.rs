@@ -3,6 +3,7 @@
 //! # Invariants
 //! - An object with finalizers is only marked.
 //! - Preconditions hold for the very version that is deleted.
+//! - A removal needs no space in the store.
 //!
 //! Source: k8s.io/apiserver `endpoints/handlers/delete.go`, `registry/generic/registry/store.go`.
 
@@ -13,7 +14,7 @@ use keelson_schema::json::TypeMeta;
 use keelson_schema::{Object, Value};
 
 use super::body::SCHEME;
-use super::commit::Outcome;
+use super::commit::{Outcome, lacks_space};
 use super::deletion::{self, DeletionStep};
 use crate::StatusError;
 use crate::admission::{AdmissionAttributes, Operation, TxnExtras};
@@ -26,6 +27,9 @@ use crate::rest::{Call, RETRIES_MAX, body_format};
 use crate::storage_codec;
 use crate::store::StoredObject;
 use keelson_schema::go::quoted;
+
+const WITHOUT_SPACE: &str = "the store has no space to mark the object as terminating; until it has, only deletions without a \
+                             grace period and finalizers work, such as kubectl delete pod --force";
 
 pub(in crate::rest) enum DeleteOutcome {
     /// Removed from storage; holds its last state.
@@ -134,21 +138,28 @@ impl Call<'_> {
             }
             if let Some(marked) = marked {
                 let value = Bytes::from(storage_codec::encode(schema, &self.stored, &marked));
-                match self.put(&key, current.revision, value.clone(), &extras).await? {
-                    Outcome::Done(revision) => {
+                match self.put(&key, current.revision, value.clone(), &extras).await {
+                    Ok(Outcome::Done(revision)) => {
                         current = StoredObject { key: current.key, value, revision };
                         object = storage_codec::decode(schema, &current, self.parent.kind)?;
                         is_own = is_removed;
+                        // The extras were committed with that write.
+                        extras = TxnExtras::default();
                     }
-                    Outcome::Conflict(Some(newer)) => {
+                    Ok(Outcome::Conflict(Some(newer))) => {
                         current = newer;
                         continue;
                     }
-                    Outcome::Retry => continue,
-                    Outcome::Conflict(None) => return Err(self.not_found(name)),
+                    Ok(Outcome::Retry) => continue,
+                    Ok(Outcome::Conflict(None)) => return Err(self.not_found(name)),
+                    // Watchers then see the removal without the deletion timestamp.
+                    Err(error) if lacks_space(&error) && is_removed => {}
+                    Err(error) if lacks_space(&error) => {
+                        warnings.push(WITHOUT_SPACE.to_owned());
+                        return Err(error);
+                    }
+                    Err(error) => return Err(error),
                 }
-                // The extras were committed with that write.
-                extras = TxnExtras::default();
                 if !is_removed {
                     return Ok(DeleteOutcome::Terminating(object));
                 }

@@ -68,8 +68,9 @@ disabled_plugins = ["io.containerd.internal.v1.opt"]
 [grpc]
 address = {socket}
 
+# It warns twice at the ordinary end of each container.
 [debug]
-level = "warn"
+level = "error"
 
 # At its start it kills the containers of a shim that has not answered in this time; 5 s can be too short on a busy machine.
 [timeouts]

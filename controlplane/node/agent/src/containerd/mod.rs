@@ -1,16 +1,20 @@
 //! The agent's own containerd: started or adopted, and started again when it ends.
 //!
 //! # Invariants
-//! - It runs in a session of its own and outlives the agent.
-//! - One that runs with this configuration and program is adopted; another is replaced. Containers notice neither.
+//! - It runs in a session and a cgroup of its own, and outlives the agent and its service.
+//! - One that runs with this configuration, program and environment is adopted; another is replaced. Containers notice neither.
 
+mod cni_cache;
 mod config;
+mod log;
 pub(crate) mod programs;
 mod shims;
 
-use std::fs::{self, OpenOptions};
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::fs;
 use std::io;
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::Path;
 use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,6 +25,7 @@ use rustix::process::Pid;
 use tokio::process::Command;
 
 use crate::error::last_lines;
+use crate::images::pause::sha256;
 use crate::process::{self, Process, RestartDelay};
 use crate::{Error, Installation, files, machine};
 
@@ -28,8 +33,7 @@ use crate::{Error, Installation, files, machine};
 const START_TIME: Duration = Duration::from_secs(120);
 const STOP_TIME: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
-/// A longer log is set aside at a start.
-const LOG_BYTES_MAX: u64 = 10 << 20;
+const LOG_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// The variables that containerd gets: those for reaching registries.
 const INHERITED: &[&str] = &["HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY", "SSL_CERT_FILE", "SSL_CERT_DIR"];
 
@@ -50,12 +54,15 @@ impl Containerd {
         Ok(Containerd { installation: installation.clone(), clock, process })
     }
 
-    /// Starts it again whenever it ends; never returns.
+    /// Starts it again whenever it ends, and bounds its log; never returns.
     pub(crate) async fn supervise(mut self) {
         let mut delay = RestartDelay::default();
         loop {
             let since = self.clock.uptime();
-            self.process.ended().await;
+            while process::within(&*self.clock, LOG_CHECK_INTERVAL, self.process.ended()).await.is_none() {
+                let path = self.installation.containerd_file("containerd.log");
+                drop(tokio::task::spawn_blocking(move || log::rotate(&path)).await);
+            }
             let wait = delay.after(self.clock.uptime().saturating_sub(since));
             tracing::warn!(delay = ?wait, "containerd has ended; restarting it, containers keep running");
             self.clock.sleep(wait).await;
@@ -86,8 +93,13 @@ async fn ensure(installation: &Installation, clock: &dyn Clock) -> Result<Proces
     };
     let programs = &installation.programs;
     // The version is part of the file, so that a new program replaces the running one too.
-    let text =
+    let mut text =
         format!("{}\n# {}\n", config::render(installation, abilities), programs.version.escape_debug());
+    let environment = environment();
+    if !environment.is_empty() {
+        // A hash, since a proxy's URL may have a password.
+        text += &format!("# environment {}\n", sha256(format!("{environment:?}").as_bytes()));
+    }
     let path = installation.containerd_file("config.toml");
     if !fs::read_to_string(&path).is_ok_and(|old| old == text) {
         stop(installation, clock).await;
@@ -107,11 +119,15 @@ async fn ensure(installation: &Installation, clock: &dyn Clock) -> Result<Proces
                 files::create_folder(folder)?;
             }
             files::replace(&path, text.as_bytes())?;
+            cni_cache::remove_torn(installation);
             let started = spawn(installation).map_err(Error::io("start containerd in", &programs.folder))?;
             tracing::info!(pid = %started.pid, version = programs.version, "started containerd");
             started
         }
     };
+    if let Err(error) = shelter(installation, &process) {
+        tracing::warn!(%error, remedy = "give its unit KillMode=process", "containerd stays in the agent's cgroup");
+    }
     let log = installation.containerd_file("containerd.log");
     let client = Client::new(installation.socket());
     let problem = tokio::select! {
@@ -127,16 +143,36 @@ async fn ensure(installation: &Installation, clock: &dyn Clock) -> Result<Proces
     Err(Error::new(format!("{problem}: {said}"), format!("its log is {}", log.display())))
 }
 
+fn environment() -> BTreeMap<OsString, OsString> {
+    std::env::vars_os()
+        .filter(|(name, _)| INHERITED.iter().any(|inherited| name.eq_ignore_ascii_case(inherited)))
+        .collect()
+}
+
+/// Moves the containerd of a root directory, with its shims, out of the service in which an earlier release has started it.
+///
+/// # Errors
+/// The directory cannot be read, or the kernel refuses.
+pub fn shelter_running(root_dir: &Path) -> Result<(), Error> {
+    let Some(installation) = Installation::read(root_dir)? else { return Ok(()) };
+    let moved = running(&installation).iter().try_for_each(|process| shelter(&installation, process));
+    moved.map_err(Error::io("move the containerd of", root_dir))
+}
+
+/// Moves containerd and its shims into their cgroup.
+fn shelter(installation: &Installation, containerd: &Process) -> io::Result<()> {
+    let cgroups = installation.cgroups()?;
+    cgroups.shelter(containerd.pid.as_raw_nonzero().get())?;
+    // A shim may end meanwhile.
+    installation.shims().iter().for_each(|shim| drop(cgroups.shelter(shim.pid.as_raw_nonzero().get())));
+    Ok(())
+}
+
 fn spawn(installation: &Installation) -> io::Result<Process> {
-    let log = installation.containerd_file("containerd.log");
-    if fs::metadata(&log).is_ok_and(|found| found.len() > LOG_BYTES_MAX) {
-        fs::rename(&log, log.with_added_extension("old"))?;
-    }
-    let log = OpenOptions::new().append(true).create(true).mode(0o600).open(log)?;
-    let is_inherited = |name: &str| INHERITED.iter().any(|inherited| name.eq_ignore_ascii_case(inherited));
+    let log = log::open(&installation.containerd_file("containerd.log"))?;
     let mut command = Command::new(installation.programs.folder.join("containerd"));
     command.arg("--config").arg(installation.containerd_file("config.toml")).current_dir("/").env_clear();
-    command.envs(std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_inherited)));
+    command.envs(environment());
     command.env("PATH", installation.programs.search_path());
     command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
     // SAFETY: the closure makes one system call, and neither allocates nor locks.

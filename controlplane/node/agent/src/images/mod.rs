@@ -2,14 +2,14 @@
 //!
 //! # Invariants
 //! - `ctr` reads the archives. An image ends up under the full name that a pod's short one stands for.
-//! - An import is over when the runtime's CRI knows the image.
+//! - An import is over when the runtime's CRI knows the image, and its files are on disk.
 
+pub(crate) mod commands;
 pub(crate) mod engines;
 pub(crate) mod pause;
+mod repair;
 
-use std::fs::File;
-use std::io::{self, Cursor, IsTerminal as _, Read};
-use std::path::Path;
+use std::io::{self, Cursor, Read};
 use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,11 +17,12 @@ use std::time::Duration;
 use flate2::read::MultiGzDecoder;
 use keelson_client::Clock;
 use keelson_cri::{Client, v1};
+use keelson_kuberuntime::Unsynced;
 use keelson_podconfig::{ImageReference, with_default_tag};
 use tokio::process::Command;
 
-use crate::error::{last_lines, need_root};
-use crate::{Error, Installation, containerd, machine, process};
+use crate::error::last_lines;
+use crate::{Error, Installation, files, machine, process};
 
 /// The containerd namespace of CRI.
 const NAMESPACE: &str = "k8s.io";
@@ -37,48 +38,6 @@ pub(crate) struct Images {
     installation: Installation,
     client: Client,
     clock: Arc<dyn Clock>,
-}
-
-/// `keelson image load`: imports an OCI or `docker save` archive, plain or gzip, from a file or (`-`) stdin; the images' names.
-/// `name` is a further name for the archive's one image.
-///
-/// # Errors
-/// No containerd runs in `root_dir`, or the archive cannot be imported.
-pub async fn load_images(
-    root_dir: &Path,
-    file: &Path,
-    name: Option<&str>,
-    clock: Arc<dyn Clock>,
-) -> Result<Vec<String>, Error> {
-    let name = name.map(full_name).transpose();
-    let name =
-        name.map_err(|problem| Error::new(format!("--name: {problem}"), "give a name such as app:1.0"))?;
-    let archive: Box<dyn Read + Send> = if file != Path::new("-") {
-        Box::new(File::open(file).map_err(Error::io("open", file))?)
-    } else if io::stdin().is_terminal() {
-        return Err(Error::new(
-            "stdin is a terminal",
-            "pipe an archive in: docker save app:1.0 | keelson image load -",
-        ));
-    } else {
-        Box::new(io::stdin())
-    };
-    need_root("keelson image load")?;
-    let running = Installation::read(root_dir)?.filter(|found| !containerd::running(found).is_empty());
-    let installation = running.ok_or_else(|| {
-        Error::new(
-            format!("no containerd of Keelson is running in {}", root_dir.display()),
-            "start the node with sudo keelson up, or give its --root-dir; into another containerd, load with \
-             ctr -n k8s.io images import",
-        )
-    })?;
-    let imported = Images::new(installation, clock).import_stream(archive, name.as_deref()).await;
-    imported.map_err(|problem| {
-        Error::new(
-            format!("cannot load {}: {problem}", file.display()),
-            "give an archive of docker save or podman save, or an OCI layout as a tar file; gzip is accepted",
-        )
-    })
 }
 
 /// The name under which CRI looks for an image.
@@ -136,15 +95,20 @@ impl Images {
 
     /// Imports a plain archive; the names of its images. With `name`, a full one, the archive must hold one image.
     async fn import(&self, archive: Stdio, name: Option<&str>) -> Result<Vec<String>, String> {
-        let mut arguments = vec!["import", "--digests", "--skip-digest-for-named"];
+        let mut arguments = vec!["images", "import", "--digests", "--skip-digest-for-named"];
         // containerd 2 would use its transfer service, whose output names no image.
         arguments.extend((self.installation.programs.release() >= (2, 0)).then_some("--local"));
         arguments.extend(["--snapshotter", &self.installation.snapshotter, "-"]);
-        let output = self.ctr(&arguments, archive).await?;
+        let marks = self.installation.unsynced_dir();
+        files::create_folder(&marks).map_err(|error| error.to_string())?;
+        let unsynced = Unsynced::begin(&marks, &*self.clock).await.map_err(|error| error.to_string())?;
+        let output = self.ctr(&arguments, archive).await;
+        unsynced.sync().await.map_err(|error| format!("cannot sync its files: {error}"))?;
+        let output = output?;
         let imported = unpacked(&output);
         let outcome = self.name(&imported, name).await;
         for (nameless, _) in imported.iter().filter(|(found, _)| found.starts_with(NAMELESS)) {
-            self.ctr(&["rm", nameless], Stdio::null()).await?;
+            self.ctr(&["images", "rm", nameless], Stdio::null()).await?;
         }
         let names = outcome?;
         for name in &names {
@@ -175,7 +139,7 @@ impl Images {
                 continue;
             }
             if found != full {
-                self.ctr(&["tag", "--force", found, &full], Stdio::null()).await?;
+                self.ctr(&["images", "tag", "--force", found, &full], Stdio::null()).await?;
             }
             names.push(full);
         }
@@ -185,10 +149,10 @@ impl Images {
         Ok(names)
     }
 
-    /// The output of `ctr images ...`.
+    /// The output of `ctr`.
     async fn ctr(&self, arguments: &[&str], input: Stdio) -> Result<String, String> {
         let mut command = Command::new(self.installation.programs.folder.join("ctr"));
-        command.arg("--address").arg(self.installation.socket()).args(["--namespace", NAMESPACE, "images"]);
+        command.arg("--address").arg(self.installation.socket()).args(["--namespace", NAMESPACE]);
         command.args(arguments).env_clear().stdin(input).stdout(Stdio::piped()).stderr(Stdio::piped());
         let child = command.kill_on_drop(true).spawn();
         // The command holds the reading end of a pipe, whose writer must see ctr's end.

@@ -190,16 +190,6 @@ async fn a_local_engine_is_asked_before_a_pull_and_after_one_that_must_be_tried(
 }
 
 #[tokio::test]
-async fn a_storage_limit_that_is_not_enforced_is_named() {
-    let node = Node::new().await;
-    let mut pod = TestPod::new("a").with("resources", json!({ "limits": { "ephemeral-storage": "1Gi" } }));
-    pod.object["spec"]["volumes"] = json!([{ "name": "v", "emptyDir": { "sizeLimit": "1Mi" } }]);
-    node.begin(&pod, Action::RunPodSandbox);
-    let fields = r#"emptyDir.sizeLimit of volume "v", limits.ephemeral-storage of container "app";"#;
-    assert!(node.event(&pod, "UnsupportedField").await.contains(fields));
-}
-
-#[tokio::test]
 async fn trap_02_calls_that_hang_hold_only_their_pods() {
     let node = Node::new().await;
     let (silent, unborn) = (TestPod::new("silent"), TestPod::new("unborn"));
@@ -400,6 +390,23 @@ async fn a_start_that_meets_a_half_made_task_is_no_run_even_if_its_container_sta
     assert_eq!(log, node.machine().container(&aborted).unwrap().log_path);
     node.runtime.manager.remove_container(&aborted).await.unwrap();
     assert!(std::path::Path::new(&log).exists(), "the log of the run went with the aborted container");
+}
+
+#[test]
+fn a_start_without_its_pipes_is_no_run_but_one_without_its_program_is() {
+    let is_aborted = |step: &str| {
+        crate::status::is_aborted(&keelson_cri::v1::ContainerStatus {
+            state: ContainerState::ContainerExited.into(),
+            exit_code: 128,
+            reason: "StartError".into(),
+            message: format!(
+                "failed to create containerd task: failed to create shim task: {step}: no such file or directory: unknown"
+            ),
+            ..Default::default()
+        })
+    };
+    assert!(is_aborted("failed to start io pipe copy: unable to copy pipes: open /run/a-stdout"));
+    assert!(!is_aborted("OCI runtime create failed: stat /app"));
 }
 
 #[tokio::test]

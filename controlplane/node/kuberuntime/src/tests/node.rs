@@ -210,6 +210,7 @@ impl Parts {
             home: None,
             pod_pids_limit: None,
             // Every disk is too full.
+            unsynced_dir: None,
             image_gc: ImageGc { high_percent: 0, low_percent: 0 },
         };
         let ports = Ports {

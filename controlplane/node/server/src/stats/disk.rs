@@ -73,7 +73,7 @@ impl Directories {
 }
 
 /// The bytes and inodes in and below a directory, as `du -x` counts them.
-fn walk(directory: &Path) -> Option<(u64, u64)> {
+pub fn walk(directory: &Path) -> Option<(u64, u64)> {
     let top = fs::symlink_metadata(directory).ok().filter(fs::Metadata::is_dir)?;
     let (mut blocks, mut inodes) = (top.blocks(), 1);
     let (mut pending, mut linked) = (vec![directory.to_owned()], HashSet::new());

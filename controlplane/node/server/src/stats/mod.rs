@@ -26,6 +26,7 @@ use crate::response::{self, Refusal, Response};
 use crate::server::{Options, Ports};
 use crate::{blocking, pods};
 use disk::Directories;
+pub use disk::walk as disk_usage;
 use rates::Baseline;
 use snapshot::{Depth, Snapshot};
 use summary::Storage;

@@ -1,8 +1,10 @@
-//! `keelson install service`: the unit for systemd, shown or written.
+//! `keelson install service`: the unit of a store, shown or written.
 //!
 //! # Invariants
 //! - The unit is the one of the packages (`packaging/keelson.service`), with other paths and names put in.
 //! - Without `--write` nothing is changed.
+
+pub(super) mod cluster;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -12,7 +14,7 @@ use clap::ArgMatches;
 use super::report;
 
 /// The unit that packages ship.
-const UNIT: &str = include_str!("../../packaging/keelson.service");
+const UNIT: &str = include_str!("../../../packaging/keelson.service");
 
 /// Shows or writes the unit.
 pub(super) fn run(matches: &ArgMatches) -> ExitCode {

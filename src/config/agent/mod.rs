@@ -6,6 +6,8 @@
 //!
 //! Source: kubelet 1.37 and its help.
 
+mod resources;
+
 use std::io::IsTerminal as _;
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -13,8 +15,10 @@ use std::time::Duration;
 
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint, value_parser};
+use ipnet::IpNet;
 use keelson_agent::{
-    CgroupDriver, DEFAULT_ROOT_DIR, DEFAULT_STATE_DIR, Options, OwnRuntime, RuntimeOptions, Switch, parse,
+    CgroupDriver, DEFAULT_CGROUP_ROOT, DEFAULT_ROOT_DIR, DEFAULT_STATE_DIR, Options, OwnRuntime,
+    RuntimeOptions, Switch, parse,
 };
 use keelson_controlplane::machine;
 
@@ -119,6 +123,8 @@ pub(crate) fn command() -> Command {
         .args(runtime())
         .next_help_heading("Pods")
         .args(pods())
+        .next_help_heading("Resources")
+        .args(resources::flags())
         .next_help_heading("Serving")
         .args(serving())
         .next_help_heading("Logging")
@@ -148,7 +154,7 @@ fn node() -> [Arg; 6] {
             flag(
                 "node-ip",
                 "IP",
-                "Addresses of the node, one per IP family [default: that of the default route]",
+                "Addresses of the node, one per IP family [default: the source of the route to --api-servers, else of the default route]",
             ),
             parse::node_ip,
         ),
@@ -338,6 +344,7 @@ pub(crate) fn read(matches: &ArgMatches) -> Result<Flags, ConfigError> {
             "lower the first, or raise the second",
         ));
     }
+    let [system_reserved, kube_reserved] = resources::reserved(matches, is_own);
     let options = Options {
         kubeconfig: value(matches, "kubeconfig"),
         api_servers: all(matches, "api-servers"),
@@ -348,11 +355,15 @@ pub(crate) fn read(matches: &ArgMatches) -> Result<Flags, ConfigError> {
         pods_max: value(matches, "max-pods"),
         pod_pids_max: one::<i64>(matches, "pod-max-pids").filter(|limit| *limit > 0),
         image_gc_percent: (high, low),
+        system_reserved,
+        kube_reserved,
+        eviction: resources::thresholds(matches, is_own)?,
+        shutdown_grace_period: resources::shutdown_grace_period(matches, is_own),
         pod_logs_dir: one(matches, "pod-logs-dir").unwrap_or(default_logs),
         root_dir,
         runtime,
         cgroup_root: one(matches, "cgroup-root")
-            .unwrap_or_else(|| if is_own { "/keelson" } else { "/" }.to_owned()),
+            .unwrap_or_else(|| if is_own { DEFAULT_CGROUP_ROOT } else { "/" }.to_owned()),
         cgroup_driver: one(matches, "cgroup-driver"),
         cluster_dns,
         cluster_domain: value(matches, "cluster-domain"),
@@ -419,13 +430,17 @@ fn node_ips(matches: &ArgMatches, cluster_dns: &[IpAddr]) -> Result<Vec<IpAddr>,
     let given: Vec<IpAddr> = all(matches, "node-ip");
     let own = || machine::names().into_iter().filter_map(|name| name.parse::<IpAddr>().ok());
     let any = || own().find(|address| !cluster_dns.contains(address));
+    let routed = || machine::address_for(&all(matches, "api-servers")).or_else(machine::main_address);
     match given.as_slice() {
-        [] => machine::main_address().or_else(any).map(|main| vec![main]).ok_or_else(|| {
-            ConfigError::contradiction(
-                "this machine has no address but loopback ones, and pods cannot reach those".to_owned(),
-                "connect it to a network, or give it an address: ip address add 192.0.2.1/32 dev lo",
-            )
-        }),
+        [] => routed()
+            .or_else(any)
+            .map(|first| with_other_family(first, &all(matches, "cluster-cidr")))
+            .ok_or_else(|| {
+                ConfigError::contradiction(
+                    "this machine has no address but loopback ones, and pods cannot reach those".to_owned(),
+                    "connect it to a network, or give it an address: ip address add 192.0.2.1/32 dev lo",
+                )
+            }),
         [first, rest @ ..]
             if rest.len() > 1 || rest.iter().any(|other| other.is_ipv4() == first.is_ipv4()) =>
         {
@@ -442,4 +457,16 @@ fn node_ips(matches: &ArgMatches, cluster_dns: &[IpAddr]) -> Result<Vec<IpAddr>,
             )),
         },
     }
+}
+
+/// A node's first address, and the machine's address of the other IP family if pods have that one.
+pub(crate) fn with_other_family(first: IpAddr, cluster_cidrs: &[IpNet]) -> Vec<IpAddr> {
+    let is_other = |address: &IpAddr| address.is_ipv4() != first.is_ipv4();
+    // The node's own addresses in its pod range are left from an earlier start.
+    let is_outside = |address: &IpAddr| !cluster_cidrs.iter().any(|range| range.contains(address));
+    let any =
+        || machine::names().iter().filter_map(|name| name.parse().ok()).filter(is_other).find(is_outside);
+    let other = (cluster_cidrs.len() > 1 && cluster_cidrs.iter().any(|range| is_other(&range.addr())))
+        .then(|| machine::default_source(!first.is_ipv4()).or_else(any));
+    [first].into_iter().chain(other.flatten()).collect()
 }
