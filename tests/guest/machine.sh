@@ -56,10 +56,10 @@ END
   "$IMAGE/busybox" httpd -p "$NEIGHBOUR:80" -h www
 }
 
-# power_on [CPU]: by default the oldest x86-64, without SSE4 and PCLMULQDQ.
+# power_on [CPU]
 power_on() {
   [[ -e disk.qcow2 ]] || qemu-img create -q -f qcow2 -b "$IMAGE/disk" -F raw disk.qcow2
-  qemu-system-x86_64 -machine q35 -accel tcg,tb-size=1024 -cpu "${1:-qemu64}" -smp 1 -m 1280 -nodefaults -display none \
+  qemu-system-x86_64 -machine q35 -accel tcg,tb-size=1024 -cpu "${1:-Westmere}" -smp 1 -m 1280 -nodefaults -display none \
     -kernel "$IMAGE/vmlinuz" -initrd "$IMAGE/initrd" \
     -append 'root=/dev/vda console=ttyS0 quiet mitigations=off cryptomgr.notests init_on_alloc=0 norandmaps systemd.mask=user@.service' \
     -drive file=disk.qcow2,if=virtio -device virtio-rng-pci \

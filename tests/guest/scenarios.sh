@@ -29,8 +29,7 @@ install_package() {
 }
 
 an_upgrade_and_a_restart_under_a_plain_unit_stop_no_container() {
-  # The earlier release needs PCLMULQDQ.
-  power_on Westmere
+  power_on
   install_package "$OLD_PACKAGE"
   as_root 'cat >/etc/systemd/system/plain.service; systemctl start plain' <<END
 [Service]
@@ -156,7 +155,7 @@ cut_within() {
   sleep "$((tenths / 10)).$((tenths % 10))"
   cut_power
   echo "a cut came $tenths tenths of a second after $2"
-  power_on Westmere
+  power_on
 }
 
 # Each round has two cuts: one into new work, and one into the recovery from that.
@@ -208,7 +207,8 @@ up_survives_a_cut_at_its_first_start_and_a_pod_that_fills_the_disk() {
   start_up
   await as_root 'grep -q "node agent started" /dev/shm/up.log'
   cut_power
-  power_on
+  # The oldest x86-64, without SSE4 and PCLMULQDQ.
+  power_on qemu64
   start_up
   start_web
 
@@ -259,6 +259,6 @@ a_server_joins_and_leaves() {
   as_user "sudo keelson install service join $(<first/server-token)"
   start_web
   kubectl delete pod web
-  prints '*disabled keelson-join.service*' as_user 'sudo keelson leave --reset'
+  prints '*disabled keelson-join.service*' as_user 'sudo keelson leave --data-dir=/var/lib/keelson --reset'
   assert_no_node
 }
