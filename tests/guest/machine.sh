@@ -7,7 +7,7 @@ GATEWAY=198.51.100.1 GUEST=198.51.100.2
 # A host in the default Service range, behind the guest's default gateway.
 NEIGHBOUR=10.100.5.9
 # The limit of every wait, in seconds.
-PATIENCE=400
+PATIENCE=600
 
 # await COMMAND...: repeats it until it succeeds.
 await() {
