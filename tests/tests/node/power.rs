@@ -1,4 +1,4 @@
-//! What a power cut leaves of files that were not synced, and the restart of a service.
+//! Unsynced files after a power cut, and containers after the restart of a service.
 //!
 //! A world has no page cache of its own, so the files are cut short here. The stage `guest` cuts the power.
 
